@@ -8,7 +8,7 @@
 //! - sled silently ignores corruption, so [`segments::check`] runs first.
 //! - If sled is killed while it writes one of its own snapshots, it fails to reopen; see
 //!   [`remove_unfinished_snapshots`].
-//! - All readers wait while a batch is written, so each batch should contain the changes of one group only.
+//! - All readers wait while a batch changes its leaves, so each batch should contain the changes of one group only.
 //!
 //! Each key has a *head*: a tag byte, and the value in the form that the tag names. The head is under `0 | key`, or in a
 //! [`run`] of the lanes 4 and 5. The chunks of a large value are under `1 | key | number (u32)`. Numbers are big-endian. A
@@ -26,6 +26,8 @@ pub(crate) mod deflate;
 mod dictionary;
 mod head;
 mod heads;
+#[cfg(test)]
+mod leaf_tests;
 mod lz;
 mod maintenance;
 #[cfg(test)]
@@ -84,9 +86,6 @@ const CHUNKED_DEFLATED: u8 = 3;
 /// The [`trimmed`] form of the value.
 const TRIMMED: u8 = 4;
 
-/// An estimate of the memory in which sled tracks the location of one page.
-const PAGE_ENTRY_BYTES: u64 = 256;
-
 /// How long a dropped handle in this process may still hold sled's lock.
 const LOCK_WAIT: Duration = Duration::from_secs(5);
 
@@ -115,6 +114,7 @@ impl SledState {
         let sled = sled::Config::new()
             .path(dir)
             .segment_size(segments::SEGMENT_BYTES)
+            .large_leaves(Some(BLOCK))
             .cache_capacity(config.state_cache_bytes);
         let db = contain(|| open_with_retry(&sled))?;
         let blobs = dir.join("blobs");
@@ -126,7 +126,7 @@ impl SledState {
         }
         let has_chunks = db.range([CHUNK]..[CHUNK + 1]).next().transpose()?.is_some();
         let is_converted = db.contains_key([CONVERTED])?;
-        let has_runs = is_converted || db.first_in(&[RECORDS_LANE], &[VALUES_LANE + 1], true)?.is_some();
+        let has_runs = is_converted || db.first_in(&[RECORDS_LANE], &[VALUES_LANE + 1])?.is_some();
         Ok(SledState {
             maintenance: Mutex::new(Maintenance::new(&db)),
             db,
@@ -142,7 +142,7 @@ impl SledState {
     }
 
     fn apply(&self, batch: sled::Batch) -> Result<(), EngineError> {
-        self.moves.during(|| contain(|| Ok(self.db.apply_batch(batch)?)))
+        contain(|| Ok(self.db.apply_batch_within(batch, || self.moves.begin())?))
     }
 
     fn sync_blobs(&self) -> Result<(), EngineError> {
@@ -277,7 +277,7 @@ impl StateEngine for SledState {
             has_runs: self.has_runs.load(Ordering::Acquire),
             is_converted: self.is_converted.load(Ordering::Acquire),
             cache_bytes: pages.cached_bytes(),
-            page_table_bytes: pages.page_count() * PAGE_ENTRY_BYTES,
+            page_table_bytes: pages.page_table_bytes(),
         }
     }
 

@@ -19,6 +19,7 @@ use crate::GroupId;
 
 /// Memory that a change needs in addition to its bytes.
 const CHANGE_OVERHEAD: usize = 128;
+const OWNER_WORDS: usize = 32;
 
 /// The generations of one group.
 pub(crate) struct Overlay {
@@ -43,6 +44,8 @@ pub(crate) struct Generations {
 pub(crate) struct Changes {
     by_key: BTreeMap<Vec<u8>, Value>,
     bytes: usize,
+    /// Has the [`owner_bit`] of each key. Most keys of a device that writes rarely then need no search.
+    owners: [u64; OWNER_WORDS],
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -76,7 +79,8 @@ impl Changes {
     }
 
     pub(crate) fn get(&self, key: &[u8]) -> Option<&Value> {
-        self.by_key.get(key)
+        let (word, bit) = owner_bit(key);
+        if self.owners[word] & bit == 0 { None } else { self.by_key.get(key) }
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&[u8], &Value)> {
@@ -94,6 +98,8 @@ impl Changes {
 
     fn apply(&mut self, change: BatchChange, done: &mut Change) {
         let BatchChange { key, value, new } = change;
+        let (word, bit) = owner_bit(&key);
+        self.owners[word] |= bit;
         let key_len = key.len();
         let cost = |value: &Option<Bytes>| key_len + value.as_ref().map_or(0, Bytes::len) + CHANGE_OVERHEAD;
         let added = cost(&value);
@@ -120,6 +126,13 @@ impl Changes {
             }
         }
     }
+}
+
+/// Hashes the number of a key's slot or shard.
+fn owner_bit(key: &[u8]) -> (usize, u64) {
+    let owner = key.get(1..).and_then(<[u8]>::first_chunk).map_or(0, |owner| u64::from_be_bytes(*owner));
+    let hash = owner.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
+    (hash as usize / 64 % OWNER_WORDS, 1 << (hash % 64))
 }
 
 impl Overlay {

@@ -6,6 +6,7 @@
 use std::borrow::Cow;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::rc::Rc;
 
 use bytes::Bytes;
@@ -226,23 +227,27 @@ pub(super) fn unpack(packed: &[u8]) -> Result<Rc<Rows>, EngineError> {
             entries[index] = entries[index].wrapping_add(entries[index - width]);
         }
     }
-    let mut rest = entries.as_slice();
-    let mut rows = Rows::new();
-    while !rest.is_empty() {
-        let (row, value) = next_entry(&mut rest, width).ok_or("a block has an invalid entry")?;
-        rows.insert(row, value);
+    let mut spans = Vec::with_capacity(ROWS.into());
+    let mut start = 0;
+    while start < entries.len() {
+        spans.push(next_entry(&mut entries, &mut start, width).ok_or("a block has an invalid entry")?);
     }
+    let entries = Bytes::from(entries);
+    let rows: Rows = spans.into_iter().map(|(row, span)| (row, entries.slice(span))).collect();
     let rows = Rc::new(rows);
     RECENT.set(Some((packed.to_vec(), Rc::clone(&rows))));
     Ok(rows)
 }
 
-/// Removes the first entry from `entries`, and returns its row and its value.
-fn next_entry(entries: &mut &[u8], width: usize) -> Option<(u8, Bytes)> {
-    let &[row, length_high, length_low, gap_high, gap_low] = entries.first_chunk()?;
+/// Removes the padding from the value of the entry at `start`, which then moves to the next one. Returns the row, and the
+/// position of its value.
+fn next_entry(entries: &mut [u8], start: &mut usize, width: usize) -> Option<(u8, Range<usize>)> {
+    let &[row, length_high, length_low, gap_high, gap_low] = entries[*start..].first_chunk()?;
     let length = usize::from(u16::from_be_bytes([length_high, length_low]));
     let gap = usize::from(u16::from_be_bytes([gap_high, gap_low]));
-    let padded = &entries.split_off(..width.max(HEADER_BYTES + length))?[HEADER_BYTES..];
-    let (before, after) = (padded.get(..gap)?, padded.get(padded.len() - length + gap..)?);
-    Some((row, [before, after].concat().into()))
+    let first = *start + HEADER_BYTES;
+    *start += width.max(HEADER_BYTES + length);
+    let padded = entries.get_mut(first..*start)?;
+    padded.copy_within(padded.len() - length.checked_sub(gap)?.., gap);
+    Some((row, first..first + length))
 }

@@ -4,7 +4,7 @@ use std::iter::{self, Peekable};
 use std::ops::Range;
 use std::rc::Rc;
 
-use sled::IVec;
+use sled::{IVec, Place};
 
 use super::EngineError;
 use super::run::{Lane, Run};
@@ -62,7 +62,8 @@ pub(super) fn runs<'a>(db: &sled::Db, lane: Lane, keys: Range<&'a [u8]>, reverse
             {
                 return Some(Ok(Entry::InRun(index, Rc::clone(run))));
             }
-            let run = match decode_run(step(&mut runs, reverse)?) {
+            let stored = step(&mut runs, reverse)?.map_err(Into::into);
+            let run = match stored.and_then(|(key, value)| decode_run(key, &value, None)) {
                 Ok(run) => run,
                 Err(error) => return Some(Err(error)),
             };
@@ -73,9 +74,10 @@ pub(super) fn runs<'a>(db: &sled::Db, lane: Lane, keys: Range<&'a [u8]>, reverse
     })
 }
 
-pub(super) fn decode_run(stored: sled::Result<(IVec, IVec)>) -> Result<Rc<Run>, EngineError> {
-    let (key, value) = stored?;
-    Ok(Rc::new(Run::decode(key, &value).ok_or("a run of records is malformed")?))
+pub(super) fn decode_run(key: IVec, stored: &[u8], place: Option<Place>) -> Result<Rc<Run>, EngineError> {
+    let mut run = Run::decode(key, stored).ok_or("a run of records is malformed")?;
+    run.place = place;
+    Ok(Rc::new(run))
 }
 
 /// Merges cursors whose keys are distinct. An error comes before any further entry.

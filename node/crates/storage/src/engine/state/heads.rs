@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 
-use sled::IVec;
+use sled::{IVec, Place};
 
 use super::cursor::{self, Cursor, Entry};
 use super::recent_runs::RecentRuns;
@@ -77,7 +77,8 @@ impl SledState {
                     run.as_ref().map_or_else(|| lane.last_key(first).into(), |run| run.stored_key.clone());
                 let (own, later) =
                     rest.split_at(rest.iter().take_while(|(key, _)| *key <= &stored_key[1..]).count());
-                write_run(lane, stored_key, &changed_rows(run.as_deref(), own), batch);
+                let place = run.as_ref().and_then(|run| run.place);
+                write_run(lane, (stored_key, place), &changed_rows(run.as_deref(), own), batch);
                 rest = later;
             }
         }
@@ -88,9 +89,8 @@ impl SledState {
     fn run(&self, lane: Lane, key: &[u8]) -> Result<Option<Rc<Run>>, EngineError> {
         let version = self.moves.settled();
         let read = || {
-            // A leaf of values is usually changed soon after it is read.
-            let stored = self.db.first_in(&lane.key(key), &lane.last_key(key), lane == Lane::Values);
-            stored.transpose().map(cursor::decode_run).transpose()
+            let stored = self.db.first_in(&lane.key(key), &lane.last_key(key))?;
+            stored.map(|(key, value, place)| cursor::decode_run(key, &value, place)).transpose()
         };
         RECENT.with_borrow_mut(|recent| recent[lane as usize].get(version, key, read))
     }
@@ -109,7 +109,12 @@ fn changed_rows<'a>(run: Option<&'a Run>, changes: &[(&'a [u8], Option<&'a [u8]>
 }
 
 /// Replaces a run with as many as the rows need. The last one keeps the bound.
-fn write_run(lane: Lane, stored_key: IVec, mut rows: &[Row<'_>], batch: &mut sled::Batch) {
+fn write_run(
+    lane: Lane,
+    (stored_key, place): (IVec, Option<Place>),
+    mut rows: &[Row<'_>],
+    batch: &mut sled::Batch,
+) {
     if rows.is_empty() {
         return batch.remove(stored_key);
     }
@@ -121,7 +126,7 @@ fn write_run(lane: Lane, stored_key: IVec, mut rows: &[Row<'_>], batch: &mut sle
             count => Run::encode_uncompressed(&rows[..count], bytes_max),
         };
         if count == rows.len() {
-            return batch.insert(stored_key, run);
+            return batch.replace(stored_key, place, run);
         }
         if bytes_max == part_bytes {
             let (part, rest) = rows.split_at(count);

@@ -8,7 +8,7 @@ use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::block::{self, Block};
 use super::cursor::{self, Entry};
@@ -47,12 +47,10 @@ impl Default for Moves {
 }
 
 impl Moves {
-    pub(super) fn during<T>(&self, write: impl FnOnce() -> T) -> T {
+    pub(super) fn begin(&self) -> Move<'_> {
         let _writing = self.writing.lock();
         self.version.fetch_add(1, Ordering::SeqCst);
-        let result = write();
-        self.version.fetch_add(1, Ordering::SeqCst);
-        result
+        Move { version: &self.version, _writing }
     }
 
     /// Returns the version once no batch is being written.
@@ -67,6 +65,18 @@ impl Moves {
 
     fn is_at(&self, version: u64) -> bool {
         self.version.load(Ordering::SeqCst) == version
+    }
+}
+
+/// Exists while a batch is being written.
+pub(super) struct Move<'a> {
+    version: &'a AtomicU64,
+    _writing: MutexGuard<'a, ()>,
+}
+
+impl Drop for Move<'_> {
+    fn drop(&mut self) {
+        self.version.fetch_add(1, Ordering::SeqCst);
     }
 }
 
@@ -90,7 +100,8 @@ impl SledState {
 
     /// Returns a block, if it is packed.
     pub(super) fn block(&self, key: &[u8]) -> Result<Option<Block>, EngineError> {
-        self.db.get(block_key(key))?.map(|stored| Block::decode(&stored)).transpose()
+        let key = block_key(key);
+        self.db.first_in(&key, &key)?.map(|(_, stored, _)| Block::decode(&stored)).transpose()
     }
 
     pub(super) fn read_range(

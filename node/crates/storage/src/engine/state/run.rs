@@ -66,7 +66,7 @@ impl Lane {
     pub(super) fn sizes(self) -> (usize, usize) {
         match self {
             Lane::Records => (1_024, 640),
-            Lane::Values => (560, 480),
+            Lane::Values => (400, 320),
         }
     }
 
@@ -84,6 +84,8 @@ pub(super) type Row<'a> = (&'a [u8], &'a [u8]);
 /// The rows of a stored run, of which there is at least one.
 pub(super) struct Run {
     pub(super) stored_key: sled::IVec,
+    /// Set if the run was read from a leaf that is not cached.
+    pub(super) place: Option<sled::Place>,
     keys: Vec<u8>,
     bytes: Vec<u8>,
     /// Positions in `keys` and `bytes`.
@@ -112,7 +114,7 @@ impl Run {
             let end = bytes.len() - rest.len();
             rows.push((key.clone(), end - length..end));
         }
-        Some(Run { stored_key, keys, bytes, rows })
+        Some(Run { stored_key, place: None, keys, bytes, rows })
     }
 
     /// Encodes the first rows, up to the one with which the run reaches `bytes_max`. Returns the run and their number.
