@@ -2,7 +2,8 @@
 //! `latest`. An instance that was read whole also keeps its encoded response.
 //!
 //! A create in a full container removes the oldest instance and needs the next one, which the following create removes.
-//! One scan of the state finds both. When the cached instances are used up, the next scan reads twice as many.
+//! Both are looked up, which is cheapest for a device that writes rarely. If more follow while those are cached, a scan reads
+//! ahead, each time twice as far.
 //!
 //! The cache always matches the state. A batch invalidates the instances that it changes before its commit, and reads add
 //! nothing from then until after the commit.
@@ -12,8 +13,9 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use std::sync::Arc;
 
-/// Number of instances that the first scan reads. Later scans read up to `MOST`.
-const FIRST: usize = 2;
+/// The distance of the read-ahead. It doubles with each miss, from `FIRST` to `MOST`, and applies from `SCAN_MIN` on.
+const FIRST: usize = 1;
+pub(super) const SCAN_MIN: usize = 4;
 const MOST: usize = 16;
 /// Maximum total size of the cached instances. Above it, the least recently used ones are evicted.
 const BYTES_MAX: usize = 512 << 10;
@@ -44,7 +46,7 @@ impl From<Lookup> for Entry {
 pub(crate) enum Lookup {
     /// The instance, as it is stored.
     Instance(Bytes),
-    /// A cache miss. The caller should read this many instances, starting at the key.
+    /// A cache miss. The caller should scan this many instances from the key on; below [`SCAN_MIN`], it looks up only the key.
     Unread(usize),
 }
 
@@ -57,10 +59,11 @@ impl InstanceCache {
         self.cache.lock().by_key.get(key).map_or(Lookup::Unread(FIRST), |entry| entry.lookup.clone())
     }
 
-    /// Caches the result of a scan for `count` instances.
+    /// Caches what was read after a miss with this count.
     pub(crate) fn keep(&self, read: Vec<(Vec<u8>, Bytes)>, count: usize) {
         let mut cache = self.cache.lock();
-        if let Some(next) = read.last().filter(|_| read.len() == count).and_then(|(last, _)| after(last)) {
+        let has_more = count < SCAN_MIN || read.len() == count;
+        if let Some(next) = read.last().filter(|_| has_more).and_then(|(last, _)| after(last)) {
             cache.put(next, Lookup::Unread((2 * count).min(MOST)).into());
         }
         for (key, bytes) in read {
@@ -149,14 +152,15 @@ mod tests {
         for number in 0..40 {
             if let Lookup::Unread(wanted) = oldest.get(&key(number)) {
                 searches.push(wanted);
-                oldest.keep(instances(number, wanted, 100), wanted);
-                next = number + wanted as u64;
+                let count = if wanted < SCAN_MIN { 1 } else { wanted };
+                oldest.keep(instances(number, count, 100), wanted);
+                next = number + count as u64;
             }
             assert_eq!(oldest.get(&key(number)), Lookup::Instance(vec![7; 100].into()));
             oldest.forget(&key(number));
             assert_eq!(oldest.get(&key(number)), Lookup::Unread(FIRST), "it is gone");
         }
-        assert_eq!(searches, [2, 4, 8, 16, 16]);
+        assert_eq!(searches, [1, 2, 4, 8, 16, 16]);
         assert_eq!(oldest.get(&key(next)), Lookup::Unread(MOST));
         (40..=next).for_each(|number| oldest.forget(&key(number)));
         assert_eq!(oldest.bytes(), 0, "only instances 40 to 45, and the position of the next scan, remained");

@@ -6,7 +6,7 @@
 use super::{
     clock::Clock,
     deleted_trees::scan_visible,
-    instance_cache::Lookup,
+    instance_cache::{Lookup, SCAN_MIN},
     read_cache::{self, ChangedData, ReadCache},
     subscription_lists::{KEYS_MAX, KeyList},
     territory::{OwnedSlots, Territory},
@@ -342,20 +342,23 @@ impl<'a> View<'a> {
 
     /// Reads a record of this shard by its physical key.
     fn read_record(&self, key: &[u8]) -> Result<Option<Record>, ViewError> {
-        let is_hot = key::is_node(model_bytes(key));
-        if is_hot && let Some(record) = self.read_cache.get(key) {
-            return Ok(record.map(|record| Record::clone(&record)));
+        if key::is_node(model_bytes(key)) {
+            return Ok(self.read_node(key)?.map(Arc::unwrap_or_clone));
+        }
+        self.base.get(key)?.map(|bytes| read(key, bytes)).transpose()
+    }
+
+    /// Reads a record of a kind that is cached.
+    fn read_node(&self, key: &[u8]) -> Result<Option<Arc<Record>>, ViewError> {
+        if let Some(record) = self.read_cache.get(key) {
+            return Ok(record);
         }
         let bytes = self.base.get(key)?;
         let size = bytes.as_ref().map_or(0, Bytes::len);
-        let is_small = size <= read_cache::RECORD_BYTES_MAX;
-        let record = match bytes.map(convert::record_from_bytes).transpose() {
-            Ok(record) => record,
-            Err(why) => return Err(ViewError::Unreadable { key: key.to_vec(), why }),
-        };
-        if is_hot && is_small {
+        let record = bytes.map(|bytes| read(key, bytes)).transpose()?.map(Arc::new);
+        if size <= read_cache::RECORD_BYTES_MAX {
             self.has_missed_cache.set(true);
-            self.read_cache.learn(key.to_vec(), record.clone().map(Arc::new), size);
+            self.read_cache.learn(key.to_vec(), record.clone(), size);
         }
         Ok(record)
     }
@@ -367,11 +370,8 @@ impl<'a> View<'a> {
         physical: &[u8],
         read: impl FnOnce(Option<&Record>) -> T,
     ) -> Result<T, ViewError> {
-        if key.is_node()
-            && self.is_of_shard(key.space)
-            && let Some(record) = self.read_cache.get(physical)
-        {
-            return Ok(read(record.as_deref()));
+        if key.is_node() && self.is_of_shard(key.space) {
+            return Ok(read(self.read_node(physical)?.as_deref()));
         }
         Ok(read(self.get_at(key, physical)?.as_ref()))
     }
@@ -386,13 +386,17 @@ impl<'a> View<'a> {
             Lookup::Instance(bytes) => return read(physical, bytes).map(Some),
             Lookup::Unread(count) => count,
         };
-        let container = &physical[..physical.len() - size_of::<u64>()];
         let mut instances = Vec::with_capacity(count);
-        self.base.scan(physical, &[container, &[u8::MAX; 9]].concat(), false, &mut |key, bytes| {
-            instances.push((key.to_vec(), Bytes::copy_from_slice(bytes)));
-            let is_enough = instances.len() == count || bytes.len() > read_cache::RECORD_BYTES_MAX;
-            if is_enough { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-        })?;
+        if count < SCAN_MIN {
+            instances.extend(self.base.get(physical)?.map(|bytes| (physical.to_vec(), bytes)));
+        } else {
+            let container = &physical[..physical.len() - size_of::<u64>()];
+            self.base.scan(physical, &[container, &[u8::MAX; 9]].concat(), false, &mut |key, bytes| {
+                instances.push((key.to_vec(), Bytes::copy_from_slice(bytes)));
+                let is_enough = instances.len() == count || bytes.len() > read_cache::RECORD_BYTES_MAX;
+                if is_enough { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            })?;
+        }
         let bytes = instances.first().filter(|(key, _)| *key == physical).map(|(_, bytes)| bytes.clone());
         self.read_cache.instances.keep(instances, count);
         bytes.map(|bytes| read(physical, bytes)).transpose()
