@@ -62,17 +62,17 @@ impl Fleet {
         ["name,password\n".to_owned()].into_iter().chain(lines).collect()
     }
 
-    /// Lets each meter register and create its container.
+    /// Lets each meter register and create its container, with an attribute that limits it.
     ///
     /// # Errors
     /// A request fails.
-    pub async fn register(&self, instances_max: Option<u64>) -> Fallible<()> {
+    pub async fn register(&self, limit: Option<(&str, Value)>) -> Fallible<()> {
         if matches!(self.protocol, Protocol::InfluxDb) {
             return Ok(());
         }
         let mut container = json!({"container": {"id": "values"}});
-        if let Some(count) = instances_max {
-            container["container"]["maxNrOfInstances"] = count.into();
+        if let Some((attribute, value)) = limit {
+            container["container"][attribute] = value;
         }
         let container = container.to_string();
         let register = async |http: &mut Http, device| {

@@ -46,6 +46,8 @@ enum Variant {
     Mqtt,
     /// The same as `http`, but each write evicts a value.
     Retention,
+    /// The same as `http`, but each write checks an age limit of one year.
+    Age,
     /// What `banyan init` writes: three nodes, TLS and a password for each device.
     Secure,
     /// Three nodes, of which one is killed and replaced during the writes.
@@ -73,7 +75,9 @@ pub(super) async fn run(options: &Options, dir: &Path) -> Fallible<()> {
             let reference = reference.get_or_insert_with(|| figures.clone());
             println!("\n{name}, {devices} devices; relative to {} devices", wide.fleets[0]);
             for ((label, figure), (_, first)) in figures.iter().zip(reference) {
-                println!("{label:<44}{figure:>12.1}{:>10.2}", figure / *first);
+                // The ratio to a figure that is printed as 0.0 says nothing.
+                let ratio = if *first < 0.05 { String::new() } else { format!("{:.2}", figure / *first) };
+                println!("{label:<44}{figure:>12.1}{ratio:>10}");
             }
         }
     }
@@ -82,8 +86,11 @@ pub(super) async fn run(options: &Options, dir: &Path) -> Fallible<()> {
 
 async fn measure(server: &mut Server, fleet: &Fleet, options: &WideOptions) -> Fallible<Figures> {
     let count = options.rounds.max(WRITES_MIN.div_ceil(fleet.devices));
-    let limit = (options.variant == Variant::Retention).then_some(count);
-    let first = limit.unwrap_or(0);
+    let (first, limit) = match options.variant {
+        Variant::Retention => (count, Some(("maxNrOfInstances", count.into()))),
+        Variant::Age => (0, Some(("maxInstanceAge", "P1Y".into()))),
+        _ => (0, None),
+    };
     let rounds = first..first + count;
     fleet.register(limit).await?;
     fleet.report(0..first).await?;
@@ -118,12 +125,12 @@ async fn measure(server: &mut Server, fleet: &Fleet, options: &WideOptions) -> F
         .into_iter()
         .try_fold(0, |peak, pid| peak_resident_bytes(pid).map(|own| own.max(peak)))?;
     figures.push(("peak memory of a node, MiB", peak as f64 / MIB));
-    for (part, label) in [("page_table", "table of pages, MiB"), ("log_index", "index of the Raft logs, MiB")]
-    {
+    for (part, label) in [("page_table", "page table, MiB"), ("log_index", "index of the Raft logs, MiB")] {
         figures.extend(server.memory_bytes(part).await?.map(|bytes| (label, bytes / MIB)));
     }
     if let Some(pid) = server.kill_and_restart().await {
         figures.push(("MiB read until a killed node is ready", statistic(pid, "io", "rchar")? as f64 / MIB));
+        figures.push(("peak memory until it is ready, MiB", peak_resident_bytes(pid)? as f64 / MIB));
     }
     let before = cpu(server)?;
     fleet.check(rounds).await?;
