@@ -3,9 +3,6 @@
 #   helm install banyan helm/banyan -f helm/banyan/values-production.yaml -f helm/banyan/values-million-meters.yaml -f yours.yaml
 node:
   replicas: 15
-  resources:
-    requests: {memory: 12Gi}
-    limits: {memory: 12Gi}
   config:
     # Shards split by their uncompressed size. 256 GiB keeps their number at 64.
     placement: {split_above_bytes: 274877906944}
