@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use banyan_testkit::wait::eventually;
 use cluster_tests::binaries::Binaries;
 use cluster_tests::cluster::{Cluster, Config};
 use cluster_tests::metrics::Metrics;
@@ -12,6 +13,8 @@ use cluster_tests::wide::{Fallible, Fleet, Protocol};
 
 use super::Variant;
 use crate::compare::{allocated, influxdb::InfluxDb};
+
+const JOINED_WITHIN: Duration = Duration::from_secs(60);
 
 pub(super) enum Server {
     Open(Box<Cluster>),
@@ -134,8 +137,13 @@ impl Server {
         let settings = cluster.folder().join("node-2.toml");
         fs::write(&settings, fs::read_to_string(&settings)?.replace("founders =", "join ="))?;
         cluster.start_node(2);
-        cluster.wait_node(2).await;
+        eventually(JOINED_WITHIN, async || match cluster.directory().await {
+            Some(state) if state.members.len() == 4 => Ok(()),
+            _ => Err("the new node has not joined"),
+        })
+        .await;
         cluster.ctl(&["node", "replace", cluster.node_rpc(2), "--wait-s", "3600"], 0).await?;
+        cluster.wait_node(2).await;
         Ok(Some(start.elapsed()))
     }
 }
