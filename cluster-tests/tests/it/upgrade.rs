@@ -10,6 +10,7 @@ use cluster_tests::body;
 use cluster_tests::cluster::{Cluster, Config, Release};
 use cluster_tests::oracle::longest_gap;
 use cluster_tests::repeat::Seed;
+use cluster_tests::wide::{Fleet, Protocol};
 
 use crate::membership::{Load, wait_for_metadata};
 use crate::support::{alone, application, beside, cluster, expect};
@@ -108,6 +109,26 @@ fn the_previous_release_is_upgraded_under_load_and_rolled_back() {
         let histories = load.check(&cluster).await;
         let writes: usize = histories.iter().map(Vec::len).sum();
         eprintln!("{writes} writes, none failed, longest gap {:?}", longest_gap(&histories));
+    });
+}
+
+#[test]
+#[ignore = "extended: previous-release"]
+fn the_previous_release_reads_and_extends_large_leaves_after_a_rollback() {
+    /// 100 blocks, which is six times what a leaf of that release holds.
+    const VALUES: u64 = 6_400;
+    let Some(previous) = binaries::released("0.4.0") else { return };
+    beside(Duration::from_secs(240), || async {
+        let config = Config { features_after_ms: Some(0), ..Config::single() };
+        let mut cluster = Cluster::start(&previous, config).await;
+        let meter = Fleet { devices: 1, address: cluster.edges().remove(0), protocol: Protocol::Http };
+        meter.register(None).await.unwrap();
+        for (step, binaries) in (0..).zip([binaries::build(), &previous, binaries::build()]) {
+            cluster.set_binary(0, binaries);
+            replace(&mut cluster, 0, Release::This).await;
+            meter.report(step * VALUES..(step + 1) * VALUES).await.unwrap();
+            meter.check(0..(step + 1) * VALUES).await.unwrap();
+        }
     });
 }
 
