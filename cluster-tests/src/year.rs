@@ -4,6 +4,7 @@
 //! and the operator responds to the alerts. No report is retried, and any failed request panics, which prints the logs.
 
 mod alerts;
+mod archive;
 mod census;
 mod consumers;
 mod credentials;

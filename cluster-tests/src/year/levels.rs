@@ -1,10 +1,10 @@
 //! The figures that must level off, or stay within a limit.
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::ops::RangeInclusive;
-use std::path::Path;
-use std::{fs, io};
 
+use super::archive;
 use super::fleet::Fleet;
 use super::site::Site;
 
@@ -70,8 +70,8 @@ impl Levels {
                 self.add(format!("disk, rest of {name}, MiB"), DISK, day, rest);
             }
         }
-        let archive =
-            size(&site.installation.path("archive")).map_err(|error| format!("archive: {error}"))?;
+        let archive = archive::bytes(&site.installation.path("archive"))
+            .map_err(|error| format!("archive: {error}"))?;
         self.add("disk, continuous backup, MiB".to_owned(), DISK, day, archive as f64 / MIB);
         Ok(())
     }
@@ -170,18 +170,6 @@ fn status_mib(pid: u32, field: &str) -> f64 {
         .lines()
         .find_map(|line| line.strip_prefix(field)?.strip_suffix("kB")?.trim().parse::<f64>().ok());
     kib.expect("Linux reports the field") / 1024.0
-}
-
-/// Returns the bytes at and below a path whose files may be deleted concurrently.
-fn size(path: &Path) -> io::Result<u64> {
-    let bytes = fs::metadata(path).and_then(|metadata| {
-        if metadata.is_dir() {
-            fs::read_dir(path)?.map(|entry| size(&entry?.path())).sum()
-        } else {
-            Ok(metadata.len())
-        }
-    });
-    bytes.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(0) } else { Err(error) })
 }
 
 #[cfg(test)]
