@@ -44,10 +44,9 @@ mod slow_subscriber;
 mod time_series;
 mod wide;
 
-use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::fs;
+use std::path::PathBuf;
 use std::time::Duration;
-use std::{fs, io};
 
 use clap::ValueEnum;
 
@@ -335,13 +334,4 @@ fn text(error: impl std::fmt::Display) -> String {
 
 fn all_of(cluster: &Cluster) -> ObservedProcesses {
     ObservedProcesses { pids: cluster.pids(), admins: cluster.node_admins() }
-}
-
-/// Returns the disk space of all files below a directory.
-fn allocated(path: &Path) -> io::Result<u64> {
-    if path.is_dir() {
-        fs::read_dir(path)?.map(|entry| allocated(&entry?.path())).sum()
-    } else {
-        Ok(512 * path.metadata()?.blocks())
-    }
 }

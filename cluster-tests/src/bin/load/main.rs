@@ -12,6 +12,7 @@ mod command;
 mod compare;
 mod devices;
 mod discovery;
+mod disk;
 mod etcd;
 mod failover;
 mod gateways;

@@ -3,11 +3,12 @@
 //! The command starts its own cluster and reads the disk metrics of the first node. Live data is the content of the
 //! instances that the containers keep.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::Args;
 
+use crate::disk::allocated;
 use crate::pace::{Pace, drive};
 use crate::work::{Container, HttpWorker, Work, limited};
 use cluster_tests::binaries;
@@ -90,7 +91,8 @@ pub(crate) async fn run(options: Options) -> Result<(), String> {
     tokio::time::sleep(SETTLES).await;
     row(&cluster, creates, 0.0, live).await?;
     for name in ["state", "log"] {
-        println!("{name}: {} MiB allocated", allocated(&cluster.data(0).join(name)) >> 20);
+        let bytes = allocated(&cluster.data(0).join(name)).map_err(|error| error.to_string())?;
+        println!("{name}: {} MiB allocated", bytes >> 20);
     }
     Ok(())
 }
@@ -110,17 +112,4 @@ async fn row(cluster: &Cluster, creates: u64, per_second: f64, live: u64) -> Res
         state / live as f64
     );
     Ok(())
-}
-
-/// Returns the disk space allocated to the files below a directory, excluding holes.
-fn allocated(dir: &Path) -> u64 {
-    use std::os::unix::fs::MetadataExt;
-    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
-    entries
-        .map(|entry| match entry.metadata() {
-            Ok(data) if data.is_dir() => allocated(&entry.path()),
-            Ok(data) => data.blocks() * 512,
-            Err(_) => 0,
-        })
-        .sum()
 }

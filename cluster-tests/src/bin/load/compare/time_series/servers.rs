@@ -16,7 +16,8 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::{START_MS, text};
-use crate::compare::{allocated, influxdb::InfluxDb};
+use crate::compare::influxdb::InfluxDb;
+use crate::disk::allocated;
 
 const CONNECTIONS: usize = 16;
 const TIMEOUT: Duration = Duration::from_secs(300);

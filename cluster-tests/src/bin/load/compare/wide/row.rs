@@ -112,6 +112,8 @@ impl Row {
         {
             figures.extend(server.memory_bytes(part).await?.map(|bytes| (label, bytes / MIB)));
         }
+        figures.push(("state, MiB", server.stored_bytes()? / MIB));
+        figures.extend(server.log_bytes()?.map(|bytes| ("Raft log files, MiB", bytes / MIB)));
         if let Some(pid) = server.kill_and_restart().await {
             figures
                 .push(("MiB read until a killed node is ready", statistic(pid, "io", "rchar")? as f64 / MIB));
@@ -120,6 +122,11 @@ impl Row {
         let before = cpu(&server)?;
         fleet.check(self.rounds).await?;
         figures.push(("CPU for the sum of all values, s", (cpu(&server)? - before).as_secs_f64()));
+        let before = cpu(&server)?;
+        if let Some(bytes) = server.back_up().await? {
+            figures.push(("backup, MiB", bytes / MIB));
+            figures.push(("CPU for the backup, s", (cpu(&server)? - before).as_secs_f64()));
+        }
         Ok(figures)
     }
 }

@@ -12,7 +12,8 @@ use cluster_tests::reference::{self, Installation, Service};
 use cluster_tests::wide::{Fallible, Fleet, Protocol};
 
 use super::Variant;
-use crate::compare::{allocated, influxdb::InfluxDb};
+use crate::compare::influxdb::InfluxDb;
+use crate::disk::allocated;
 
 const JOINED_WITHIN: Duration = Duration::from_secs(60);
 
@@ -126,6 +127,21 @@ impl Server {
         cluster.start_node(0);
         cluster.wait_node(0).await;
         cluster.node_pids().first().copied()
+    }
+
+    /// Returns the size of the Raft log files of an open cluster's first node.
+    pub(super) fn log_bytes(&self) -> Fallible<Option<f64>> {
+        let Server::Open(cluster) = self else { return Ok(None) };
+        Ok(Some(allocated(&cluster.data(0).join("log"))? as f64))
+    }
+
+    /// Backs up an open cluster, and returns the size. A backup consists of the snapshots that a new replica would receive.
+    pub(super) async fn back_up(&self) -> Fallible<Option<f64>> {
+        let Server::Open(cluster) = self else { return Ok(None) };
+        let directory = tempfile::tempdir_in(cluster.folder())?;
+        let backup = directory.path().join("backup");
+        cluster.ctl(&["backup", &backup.display().to_string()], 0).await?;
+        Ok(Some(allocated(&backup)? as f64))
     }
 
     /// Replaces the third node of an open cluster with an empty one, as in docs/repair.md. Returns the time that this took.
