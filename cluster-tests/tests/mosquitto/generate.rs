@@ -440,6 +440,9 @@ impl Generator {
         let has_size_limit = self.scenario.clients.iter().any(|profile| profile.has_size_limit);
         if is_unique(&payload) && self.chance(if has_size_limit { 25 } else { 2 }) {
             payload.resize(self.pick(&[PACKET_SIZE_MAX as usize, 20_000]), b'.');
+        } else if !has_size_limit && self.chance(2) {
+            // A batch of readings may have only 10,000.
+            payload = format!("[{}]", ["0"; 10_001].join(",")).into_bytes();
         }
         let mut properties = Vec::new();
         if self.is_v5(client) && self.chance(50) {

@@ -35,6 +35,7 @@ fn messages_are_stored_as_instances() {
                 a_retained_message_outlives_its_eviction_until_its_container_is_deleted,
                 deleting_its_instance_removes_a_retained_message,
                 a_topic_without_readings_is_stored_and_delivered,
+                too_many_readings_are_reported_and_their_message_is_delivered,
                 values_stored_over_http_reach_subscribers,
             ]
         );
@@ -153,6 +154,28 @@ async fn a_topic_without_readings_is_stored_and_delivered(cluster: &Cluster) {
     assert_eq!(stored(cluster, "logs/level").await, ["3"]);
     assert_eq!(readings(cluster, "logs/level").await, [Value::Null; 0]);
     assert_eq!(readings(cluster, "tank/level").await, [json!(3)]);
+}
+
+async fn too_many_readings_are_reported_and_their_message_is_delivered(cluster: &Cluster) {
+    let samples = format!("[{}]", ["0"; 10_001].join(","));
+    let mut subscriber = Connect::new("analyzer").open(cluster.mqtt(1)).await;
+    subscriber.subscribe("pump/#").await;
+    let mut bridge = Connect::new("pump").version_3().will("pump/last", &samples).open(cluster.mqtt(0)).await;
+    bridge.publish("pump/vibration", &samples).await;
+    bridge.publish("pump/vibration", "1").await;
+    drop(bridge);
+    let messages =
+        [format!("pump/vibration {samples}"), "pump/vibration 1".to_owned(), format!("pump/last {samples}")];
+    subscriber.expect_only(&messages).await;
+    assert_eq!(stored(cluster, "pump/vibration").await, [&samples, "1"]);
+    assert_eq!(readings(cluster, "pump/vibration").await, [json!(1)]);
+    eventually(TIMEOUT * 2, async || {
+        let report = cluster.ctl(&["edges"], 0).await?;
+        let lists =
+            |topic| report.lines().any(|line| line.contains(topic) && line.ends_with("in [[mqtt.keep]]"));
+        if lists("pump/vibration") && lists("pump/last") { Ok(()) } else { Err(report) }
+    })
+    .await;
 }
 
 async fn values_stored_over_http_reach_subscribers(cluster: &Cluster) {

@@ -10,7 +10,8 @@ use crate::guards::wait::eventually;
 const READINGS_MAX: usize = 10_000;
 const LABELS_MAX: usize = 100;
 
-/// A value with too many readings must be rejected. It must not be acknowledged and then be missing from `readings`.
+/// A value with too many readings must be rejected. It must not be acknowledged and then be missing from `readings`, except over
+/// MQTT, where the payload must not affect delivery (docs/mqtt.md).
 pub(super) async fn readings(site: &Site, column: Column) -> Cell {
     exempt(column.way == AccessMethod::InfluxWrite, "an import is split into batches")?;
     exempt(!column.stores(), "the client stores no value in a container")?;
@@ -30,11 +31,17 @@ pub(super) async fn readings(site: &Site, column: Column) -> Cell {
     eventually(async || client.write(container, &list(6, 3)).await).await?;
     require(has_reading(6).await?, || "a list of three values has no readings".to_owned())?;
     match client.write(container, &list(7, READINGS_MAX + 1)).await {
+        Ok(()) if column.is_mqtt() => {
+            eventually(async || client.write(container, &list(8, 3)).await).await?;
+            require(has_reading(8).await?, || "the next message has no readings".to_owned())
+        }
+        Err(failure) if column.is_mqtt() => {
+            Err(format!("a message with 10,001 readings gets {failure}").into())
+        }
         Ok(()) => require(has_reading(7).await?, || {
             "10,001 readings are acknowledged, but `readings` has none".to_owned()
         }),
         Err(Failure { reason: Reason::TooLarge | Reason::Invalid, .. }) => Ok(()),
-        Err(Failure { reason: Reason::Busy, .. }) if column.is_mqtt() => Ok(()),
         Err(failure) => Err(format!("10,001 readings get {failure}").into()),
     }
 }

@@ -1,13 +1,12 @@
 //! Classifies the payload of every published message: its content type, the format of its readings, and their times.
 //!
 //! Readings are decoded when they are queried, so a payload is parsed here only if it can have timestamps, can exceed the
-//! size of a batch, or is a Sparkplug B message.
+//! size of a batch, or is a Sparkplug B message. No payload is rejected: a bridge would resend it and block all later messages.
 
 mod births;
 mod json_times;
 mod sparkplug_topic;
 
-use crate::protocol::{MessageRefusal, RefusalCause};
 use banyan_codec::readings::{
     Arrival, READINGS_MAX,
     sparkplug::{self, Definitions},
@@ -37,33 +36,32 @@ pub(super) struct Classification {
     pub(super) readings_type: Option<String>,
     /// The time span of the readings, if they have their own timestamps.
     pub(super) span: Option<MeasuredSpan>,
+    /// True if the payload is stored without readings, because it has more than a batch may have.
+    pub(super) has_too_many_readings: bool,
 }
 
 impl Classification {
     fn untimed(content_type: &str, readings_type: &str) -> Classification {
         let readings_type = (readings_type != content_type).then(|| readings_type.to_owned());
-        Classification { content_type: content_type.to_owned(), readings_type, span: None }
+        Classification {
+            content_type: content_type.to_owned(),
+            readings_type,
+            span: None,
+            has_too_many_readings: false,
+        }
     }
 
     /// Parses a payload for the times of its readings. A payload that is not a valid batch has none.
-    fn parse(
-        content_type: &str,
-        readings_type: &str,
-        payload: &[u8],
-    ) -> Result<Classification, MessageRefusal> {
+    fn parse(content_type: &str, readings_type: &str, payload: &[u8]) -> Classification {
         let arrival = Arrival { at: now(), time: None, zone: None };
         match banyan_codec::internal::read_message(Some(readings_type), payload, arrival) {
             Ok(batch) => {
-                Ok(Classification { span: batch.span, ..Self::untimed(content_type, &batch.media_type) })
+                Classification { span: batch.span, ..Self::untimed(content_type, &batch.media_type) }
             }
             Err(refusal) if refusal.status == StatusCode::PayloadTooLarge => {
-                let why = format!(
-                    "the payload has more than {READINGS_MAX} readings; split it, or add a [[mqtt.keep]] rule with \
-                     readings = false for this topic"
-                );
-                Err(MessageRefusal::new(RefusalCause::Quota, why))
+                Classification { has_too_many_readings: true, ..Self::untimed(content_type, "") }
             }
-            Err(_) => Ok(Classification::untimed(content_type, readings_type)),
+            Err(_) => Classification::untimed(content_type, readings_type),
         }
     }
 }
@@ -84,16 +82,13 @@ impl Classifier {
     }
 
     /// Classifies a message. `has_readings` is false if the operator has disabled readings for its topic.
-    ///
-    /// # Errors
-    /// The payload has more readings than a batch may have. Once stored, none of them could be queried.
     pub(super) fn classify(
         &mut self,
         topic: &str,
         content_type: Option<&str>,
         payload: &Bytes,
         has_readings: bool,
-    ) -> Result<Classification, MessageRefusal> {
+    ) -> Classification {
         let declared = content_type.filter(|content_type| is_acceptable(content_type));
         let sparkplug_topic = SparkplugTopic::parse(topic);
         let kind = sparkplug_topic.as_ref().map(|topic| topic.kind);
@@ -113,16 +108,19 @@ impl Classifier {
         }
         let content_type = declared.unwrap_or_else(|| guess_media_type(payload));
         if !has_readings {
-            return Ok(Classification::untimed(content_type, ""));
+            return Classification::untimed(content_type, "");
         }
         if may_have_times(content_type, payload) {
             return Classification::parse(content_type, content_type, payload);
         }
         // A reading takes at least one byte, so a shorter payload cannot have too many.
         if payload.len() > READINGS_MAX {
-            Classification::parse(content_type, content_type, payload)?;
+            let parsed = Classification::parse(content_type, content_type, payload);
+            if parsed.has_too_many_readings {
+                return parsed;
+            }
         }
-        Ok(Classification::untimed(content_type, content_type))
+        Classification::untimed(content_type, content_type)
     }
 
     /// Replaces the definitions of a node or device, and returns the media type of a valid birth message. The previous

@@ -23,17 +23,17 @@ fn data() -> Vec<u8> {
     [TIMESTAMP, b"\x12\x04\x10\x01\x50\x05"].concat()
 }
 
-fn classify(content_type: Option<&str>, payload: impl AsRef<[u8]>) -> Result<Classification, MessageRefusal> {
+fn classify(content_type: Option<&str>, payload: impl AsRef<[u8]>) -> Classification {
     Classifier::default().classify("hall", content_type, &Bytes::copy_from_slice(payload.as_ref()), true)
 }
 
 fn publish(classifier: &mut Classifier, topic: &str, payload: &[u8], has_readings: bool) -> Classification {
-    classifier.classify(topic, None, &Bytes::copy_from_slice(payload), has_readings).unwrap()
+    classifier.classify(topic, None, &Bytes::copy_from_slice(payload), has_readings)
 }
 
 /// Publishes a message and returns the names of the readings that a query finds in its instance.
 fn names(classifier: &mut Classifier, topic: &str, payload: &[u8]) -> Vec<String> {
-    let Classification { content_type, readings_type, span } = publish(classifier, topic, payload, true);
+    let Classification { content_type, readings_type, span, .. } = publish(classifier, topic, payload, true);
     let readings = stored(Some(&readings_type.unwrap_or(content_type)), payload, TIME, span);
     readings.iter().map(|reading| reading.name.as_deref().unwrap_or_default().to_owned()).collect()
 }
@@ -53,15 +53,20 @@ fn the_content_type_is_the_publishers_if_the_tree_accepts_it() {
         (Some("a\n"), b"21.5", "text/plain"),
         (Some("a\u{ffff}"), b"21.5", "text/plain"),
     ] {
-        let expected = Classification { content_type: expected.to_owned(), readings_type: None, span: None };
-        assert_eq!(classify(declared, payload), Ok(expected));
+        let expected = Classification {
+            content_type: expected.to_owned(),
+            readings_type: None,
+            span: None,
+            has_too_many_readings: false,
+        };
+        assert_eq!(classify(declared, payload), expected);
     }
 }
 
 #[test]
 fn every_kind_of_timestamp_gives_a_span() {
     for name in ["time", "TS", "timeStamp", "datetime", "received_at", "t", "bt", r"t\u0073"] {
-        assert_eq!(classify(None, format!(r#"{{"v":1,"{name}":1767607200}}"#)).unwrap().span, SPAN, "{name}");
+        assert_eq!(classify(None, format!(r#"{{"v":1,"{name}":1767607200}}"#)).span, SPAN, "{name}");
     }
     for (content_type, payload, expected) in [
         (None, &br#"{"a":"\"","b":{"ts":1767607200,"c":1}}"#[..], SPAN),
@@ -71,20 +76,24 @@ fn every_kind_of_timestamp_gives_a_span() {
         (None, br#"{"uptime":1767607200}"#, None),
         (None, br#"{"time":"yesterday","a":1}"#, None),
     ] {
-        assert_eq!(classify(content_type, payload).unwrap().span, expected, "{}", payload.escape_ascii());
+        assert_eq!(classify(content_type, payload).span, expected, "{}", payload.escape_ascii());
     }
 }
 
 #[test]
-fn too_many_readings_are_rejected_unless_readings_are_disabled() {
-    let list = |count| format!("[{}]", vec!["1"; count].join(","));
-    assert!(classify(None, list(READINGS_MAX)).is_ok());
-    let refusal = classify(None, list(READINGS_MAX + 1)).unwrap_err();
-    assert_eq!(refusal.cause, RefusalCause::Quota);
-    assert!(refusal.why.contains("[[mqtt.keep]] rule with readings = false"), "{}", refusal.why);
-    let classification =
-        publish(&mut Classifier::default(), "hall", list(READINGS_MAX + 1).as_bytes(), false);
-    assert_eq!(classification.readings_type.as_deref(), Some(""));
+fn a_payload_with_too_many_readings_has_none() {
+    for reading in ["1", r#"{"ts":1767607200,"v":1}"#] {
+        let list = |count| format!("[{}]", vec![reading; count].join(","));
+        let largest = classify(None, list(READINGS_MAX));
+        assert_eq!((largest.readings_type, largest.has_too_many_readings), (None, false));
+        let too_many = list(READINGS_MAX + 1);
+        let without_readings = Classification::untimed("application/json", "");
+        assert_eq!(publish(&mut Classifier::default(), "hall", too_many.as_bytes(), false), without_readings);
+        assert_eq!(
+            classify(None, too_many),
+            Classification { has_too_many_readings: true, ..without_readings }
+        );
+    }
 }
 
 #[test]
@@ -127,12 +136,17 @@ fn data_messages_use_the_latest_birth_message_of_their_node_or_device() {
 fn the_readings_type_is_omitted_if_it_equals_the_content_type() {
     let mut classifier = Classifier::default();
     let content_type = sparkplug::MEDIA_TYPE.to_owned();
-    let expected = Classification { content_type, readings_type: None, span: SPAN };
+    let expected =
+        Classification { content_type, readings_type: None, span: SPAN, has_too_many_readings: false };
     assert_eq!(publish(&mut classifier, NBIRTH, &birth("tilt"), true), expected);
     let readings_type = Some("application/x-sparkplug-b; metrics=AwEABHRpbHQA".to_owned());
-    let expected =
-        Classification { content_type: "application/protobuf".to_owned(), readings_type, span: SPAN };
-    assert_eq!(classifier.classify(NDATA, Some("application/protobuf"), &data().into(), true), Ok(expected));
+    let expected = Classification {
+        content_type: "application/protobuf".to_owned(),
+        readings_type,
+        span: SPAN,
+        has_too_many_readings: false,
+    };
+    assert_eq!(classifier.classify(NDATA, Some("application/protobuf"), &data().into(), true), expected);
 }
 
 #[test]
@@ -216,8 +230,7 @@ fn a_row_that_is_far_ahead_gets_the_arrival_time_and_the_others_keep_theirs() {
         ),
     ] {
         let before = now();
-        let Classification { content_type, readings_type, span } =
-            classify(Some(media_type), payload).unwrap();
+        let Classification { content_type, readings_type, span, .. } = classify(Some(media_type), payload);
         assert_eq!(content_type, media_type);
         let readings = stored(readings_type.as_deref(), payload.as_bytes(), now(), span);
         assert_eq!(readings[0].time, TIME, "{payload}");
@@ -232,7 +245,7 @@ fn an_offset_that_is_far_ahead_does_not_move_the_other_readings() {
         let payload =
             format!(r#"[{dated} {{"n": "x", "t": -60, "v": 1}}, {{"n": "x", "t": 900000, "v": 2}}]"#);
         let before = now();
-        let Classification { readings_type, span, .. } = classify(media_type, &payload).unwrap();
+        let Classification { readings_type, span, .. } = classify(media_type, &payload);
         let readings = stored(readings_type.as_deref(), payload.as_bytes(), now(), span);
         let [earlier @ .., near, far] = &readings[..] else { panic!("{readings:?}") };
         assert!((before..=now()).contains(&far.time), "{readings:?}");

@@ -7,14 +7,14 @@ use super::{Ending, Session, Step, api::Execution, requests::Continuation};
 use crate::{
     protocol::{DisconnectReason, MessageRefusal, Publication, QoS, RefusalCause, Version},
     server::{
-        Cluster,
         batcher::Written,
-        content::{Classifier, certificate_topic},
+        content::{Classification, Classifier, certificate_topic},
         document,
     },
     topics::Destination,
 };
 use banyan_broker::address;
+use banyan_codec::readings::READINGS_MAX;
 use banyan_edge_core::presence::Connected;
 use banyan_model::{Method, Path, Refusal, RequestPrimitive, StatusCode};
 use banyan_net::Share;
@@ -97,46 +97,14 @@ impl Publisher {
     }
 }
 
-/// Returns the operation that stores a message.
-pub(super) fn operation(
-    cluster: &Cluster,
+/// Classifies the payload of a message, according to the retention rule of its topic.
+pub(super) fn classify(
     classifier: &mut Classifier,
     message: &Publication,
-    destination: Destination,
-    sender: u64,
-) -> Result<Box<v1::MqttPublish>, MessageRefusal> {
-    let Destination { address, entity, may_create, full_topic, retention } = destination;
-    let Publication { topic, payload, qos, is_retained, expiry_seconds, content_type, properties } = message;
-    let content = classifier.classify(topic, content_type.as_deref(), payload, retention.has_readings)?;
-    let envelope = v1::MqttEnvelope {
-        qos: *qos as u32,
-        expiry_seconds: *expiry_seconds,
-        properties: properties.clone(),
-        sender,
-        full_topic,
-    };
-    let creation = v1::MqttCreation {
-        instances_max: retention.instances_max,
-        age_seconds_max: retention.age_seconds_max,
-        ..cluster.creation
-    };
-    Ok(Box::new(v1::MqttPublish {
-        address,
-        entity: entity.0,
-        payload: payload.clone(),
-        content_type: content.content_type,
-        readings_type: content.readings_type,
-        span: content.span.map(Into::into),
-        is_retained: *is_retained,
-        envelope: envelope.encode_to_vec().into(),
-        writer: None,
-        packet_id: 0,
-        creation: may_create.then_some(creation),
-        names: None,
-        expects_container: false,
-        keeps_container: false,
-        is_will: false,
-    }))
+    destination: &Destination,
+) -> Classification {
+    let Publication { topic, content_type, payload, .. } = message;
+    classifier.classify(topic, content_type.as_deref(), payload, destination.retention.has_readings)
 }
 
 /// Returns the root of the subtree that an address belongs to.
@@ -175,12 +143,14 @@ impl Session {
             }
             let destination = self.topics.place(&incoming.message.topic);
             is_own = matches!(&destination, Ok(Some(destination)) if destination.may_create);
-            let written = destination.and_then(|destination| {
-                destination
-                    .map(|destination| self.write(&incoming.message, destination, exactly_once))
-                    .transpose()
-            });
-            written.map(|written| write = written).map_or_else(Outcome::Rejected, |()| Outcome::Ignored)
+            match destination {
+                Ok(destination) => {
+                    write = destination
+                        .map(|destination| self.write(&incoming.message, destination, exactly_once));
+                    Outcome::Ignored
+                }
+                Err(refusal) => Outcome::Rejected(refusal),
+            }
         };
         self.requests.responses.reserve_exact(usize::from(self.requests.responses.capacity() == 0));
         self.requests
@@ -201,10 +171,10 @@ impl Session {
         message: &Publication,
         destination: Destination,
         exactly_once: Option<NonZeroU16>,
-    ) -> Result<Written, MessageRefusal> {
+    ) -> Written {
         let sender = self.subscriptions.sender_if_needed();
-        let mut publish =
-            operation(&self.cluster, &mut self.publisher.classifier, message, destination, sender)?;
+        let content = classify(&mut self.publisher.classifier, message, &destination);
+        let mut publish = self.operation(message, content, destination, sender);
         publish.writer.clone_from(&self.publisher.writer);
         if sender != 0 {
             self.store.remember_own(&publish);
@@ -221,7 +191,55 @@ impl Session {
             self.publisher.unreleased.insert(id, Some(subtree.clone()));
             self.remember_subtree(&subtree);
         }
-        Ok(self.cluster.batcher.write(&subtree, Kind::Publish(publish), &self.origin))
+        self.cluster.batcher.write(&subtree, Kind::Publish(publish), &self.origin)
+    }
+
+    /// Returns the operation that stores a message, and reports readings that it omits.
+    pub(super) fn operation(
+        &self,
+        message: &Publication,
+        content: Classification,
+        destination: Destination,
+        sender: u64,
+    ) -> Box<v1::MqttPublish> {
+        let Destination { address, entity, may_create, full_topic, retention } = destination;
+        let Publication { topic, payload, qos, is_retained, expiry_seconds, properties, .. } = message;
+        if content.has_too_many_readings {
+            let why = format!(
+                "only the readings are rejected: more than {READINGS_MAX} in a message; split it, or set readings = false in \
+                 [[mqtt.keep]]"
+            );
+            self.report(topic, &why);
+        }
+        let envelope = v1::MqttEnvelope {
+            qos: *qos as u32,
+            expiry_seconds: *expiry_seconds,
+            properties: properties.clone(),
+            sender,
+            full_topic,
+        };
+        let creation = v1::MqttCreation {
+            instances_max: retention.instances_max,
+            age_seconds_max: retention.age_seconds_max,
+            ..self.cluster.creation
+        };
+        Box::new(v1::MqttPublish {
+            address,
+            entity: entity.0,
+            payload: payload.clone(),
+            content_type: content.content_type,
+            readings_type: content.readings_type,
+            span: content.span.map(Into::into),
+            is_retained: *is_retained,
+            envelope: envelope.encode_to_vec().into(),
+            writer: None,
+            packet_id: 0,
+            creation: may_create.then_some(creation),
+            names: None,
+            expects_container: false,
+            keeps_container: false,
+            is_will: false,
+        })
     }
 
     /// Ensures that the session names a subtree before the client gets PUBREC, because its PUBREL may reach another edge.
@@ -249,10 +267,9 @@ impl Session {
     fn publish_certificate(&mut self, birth: &Publication) -> Option<Response> {
         let topic = certificate_topic(&birth.topic)?;
         let certificate = Publication { topic, is_retained: true, ..birth.clone() };
-        let written = self.topics.place_unchecked(&certificate.topic).and_then(|destination| {
-            destination.map(|destination| self.write(&certificate, destination, None)).transpose()
-        });
-        let write = written.inspect_err(|refusal| self.report(&certificate.topic, &refusal.why)).ok()?;
+        let report = |refusal: &MessageRefusal| self.report(&certificate.topic, &refusal.why);
+        let destination = self.topics.place_unchecked(&certificate.topic).inspect_err(report).ok()?;
+        let write = destination.map(|destination| self.write(&certificate, destination, None));
         Some(Response { write, then: Then::Nothing(certificate.topic) })
     }
 

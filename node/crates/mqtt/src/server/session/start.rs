@@ -168,15 +168,11 @@ impl Session {
             self.report(&message.topic, "will: messages on this topic are requests, which cannot be stored");
             return None;
         }
-        let publish = self.topics.place(&message.topic).and_then(|destination| {
-            let sender = self.subscriptions.sender;
-            let operation =
-                |one| publish::operation(&self.cluster, &mut Classifier::default(), &message, one, sender);
-            destination.map(operation).transpose()
-        });
         let report =
             |refusal: &MessageRefusal| self.report(&message.topic, &format!("will: {}", refusal.why));
-        let mut publish = *publish.inspect_err(report).ok()??;
+        let destination = self.topics.place(&message.topic).inspect_err(report).ok()??;
+        let content = publish::classify(&mut Classifier::default(), &message, &destination);
+        let mut publish = *self.operation(&message, content, destination, self.subscriptions.sender);
         publish.writer = Some(v1::MqttWriter { client: client.clone(), ..v1::MqttWriter::default() });
         if let Some(creation) = &mut publish.creation {
             creation.member = self.topics.member();
