@@ -112,6 +112,15 @@ impl Installation {
             hosts.join(","),
             installation.contact.location_hook(),
         ));
+        if options.cluster_binaries.is_some() {
+            // Release 0.4.0 would reject this setting.
+            for edge in &installation.edges {
+                edge.edit_settings(|settings| {
+                    let mqtt = settings["mqtt"].as_table_mut().expect("MQTT is enabled");
+                    assert_eq!(mqtt.remove("drop_overtaken"), Some(false.into()));
+                });
+            }
+        }
         installation
     }
 

@@ -22,8 +22,11 @@ edge:
   config:
     # Prevents a gateway from registering another gateway's address.
     mid: {links: own}
-    # New MQTT topics delete their messages after this many days. 0 keeps them.
-    mqtt: {age_days_max: 90}
+    mqtt:
+      # New MQTT topics delete their messages after this many days. 0 keeps them.
+      age_days_max: 90
+      # Keep every QoS 1 message until its subscriber acknowledges it, in any order.
+      drop_overtaken: false
   resources:
     requests: {cpu: "1", memory: 1Gi}
     limits: {memory: 1Gi}

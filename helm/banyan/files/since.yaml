@@ -57,6 +57,7 @@ edge:
   limits.streams_max: 0.3.0
   mid.links: 0.2.0
   mqtt.age_days_max: 0.4.0
+  mqtt.drop_overtaken: 0.5.0
   mqtt.ignored_topics: 0.3.0
   mqtt.in_flight_max: 0.3.0
   mqtt.keep.age_days_max: 0.4.0

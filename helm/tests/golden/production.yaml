@@ -226,6 +226,7 @@ data:
 
     [mqtt]
     age_days_max = 90
+    drop_overtaken = false
 
     [node_tls]
     ca = "/etc/banyan/tls/ca.crt"
@@ -312,7 +313,7 @@ spec:
   template:
     metadata:
       annotations:
-        checksum/config: fb4dea026894a08b19a16a97bf43d7f00c221718aee2d299a363d9c610954fe8
+        checksum/config: a6c1e3df09f71e55578c22c0ef292e815ec6ab6274527f0b5b628915536e85de
       labels:
         app.kubernetes.io/component: edge
         app.kubernetes.io/instance: banyan

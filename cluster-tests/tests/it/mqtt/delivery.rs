@@ -11,17 +11,20 @@ use crate::support::beside;
 
 const DEFAULT: usize = 0;
 const LIMITED: usize = 1;
+const KEEPS_OVERTAKEN: usize = 2;
 
 #[test]
 #[ignore = "gate"]
 fn subscribers_get_their_messages_within_their_limits() {
     beside(LIMIT, || async {
-        let cluster = start_with_edges(two_edges(), &["", "subscriptions_max = 2\nin_flight_max = 2"]).await;
+        let edges = ["", "subscriptions_max = 2\nin_flight_max = 2", "drop_overtaken = false"];
+        let cluster = start_with_edges(two_edges(), &edges).await;
         run_cases!(
             &cluster,
             [
                 a_subscriber_gets_new_messages_until_it_unsubscribes,
                 a_message_that_is_never_acknowledged_blocks_no_other,
+                a_subscriber_that_acknowledges_out_of_order_loses_nothing,
                 a_slow_subscriber_gets_everything_in_order,
                 a_filter_finds_its_few_retained_messages_among_many,
                 a_message_that_a_member_rejects_goes_to_no_other_member,
@@ -78,6 +81,28 @@ async fn a_message_that_is_never_acknowledged_blocks_no_other(cluster: &Cluster)
         publisher.publish("window/power", &number.to_string()).await;
         assert_eq!(small.take(1).await, [format!("window/power {number}")]);
     }
+}
+
+async fn a_subscriber_that_acknowledges_out_of_order_loses_nothing(cluster: &Cluster) {
+    const WINDOW: usize = 100;
+    const ACKNOWLEDGED: usize = 30;
+    let session = Connect::new("workers").version_3().persistent();
+    let mut workers = session.open(cluster.mqtt(KEEPS_OVERTAKEN)).await;
+    workers.subscribe("pool/#").await;
+    workers.disconnect().await;
+    let mut messages: Vec<String> = (0..300).map(|number| format!("pool/job {number}")).collect();
+    Connect::new("pool").open(cluster.mqtt(DEFAULT)).await.publish_all(0, &messages).await;
+
+    let mut workers = session.open(cluster.mqtt(KEEPS_OVERTAKEN)).await;
+    for _ in 1..WINDOW {
+        workers.receive().await;
+    }
+    // Each acknowledgement overtakes all other messages, and makes room for one more.
+    let acknowledged: Vec<String> = messages.drain(WINDOW - 1..WINDOW - 1 + ACKNOWLEDGED).collect();
+    assert_eq!(workers.take(ACKNOWLEDGED).await, acknowledged);
+    workers.receive().await;
+    workers.disconnect().await;
+    session.open(cluster.mqtt(KEEPS_OVERTAKEN)).await.expect_only(&messages).await;
 }
 
 async fn a_slow_subscriber_gets_everything_in_order(cluster: &Cluster) {

@@ -29,6 +29,9 @@ pub struct Mqtt {
     /// Maximum number of messages in flight per connection and direction: received but not yet stored, or sent but not
     /// yet acknowledged. Further messages wait. Default 100.
     pub in_flight_max: NonZeroU16,
+    /// Drop the oldest QoS 1 message if the window of an MQTT 3 subscriber is full and it has acknowledged a newer one. A
+    /// consumer that acknowledges out of order then loses messages. Default true.
+    pub drop_overtaken: bool,
     /// Maximum number of subscriptions per connection. Default 1,000.
     pub subscriptions_max: usize,
     /// Maximum age of the messages in a container that MQTT creates, unless a rule in `keep` sets another. 0 means no
@@ -108,6 +111,7 @@ impl Default for Mqtt {
             proxy_protocol_tls_only: false,
             packet_bytes_max: 1 << 20,
             in_flight_max: const { NonZeroU16::new(100).expect("more than 0") },
+            drop_overtaken: true,
             subscriptions_max: 1_000,
             age_days_max: 0,
             ignored_topics: ignored_topics.map(str::to_owned).to_vec(),

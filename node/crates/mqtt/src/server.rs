@@ -65,6 +65,8 @@ struct Service {
     login_timeout: Duration,
     /// Maximum number of subscriptions per connection.
     subscriptions_max: usize,
+    /// The setting `mqtt.drop_overtaken`.
+    drops_overtaken: bool,
     /// The setting `mqtt.listen`.
     plain_address: Option<SocketAddr>,
     guard: Arc<Guard>,
@@ -130,6 +132,7 @@ impl Inbound for MqttListeners {
             limits: self.settings.limits(config),
             login_timeout: millis(config.limits.header_timeout_ms),
             subscriptions_max: self.settings.subscriptions_max,
+            drops_overtaken: self.settings.drop_overtaken,
             plain_address: self.settings.listen,
             guard: Arc::clone(&edge.guard),
             clients: Arc::new(Clients::new(Arc::clone(&self.metrics))),

@@ -321,13 +321,14 @@ impl Session {
         }
     }
 
-    /// Drops a message that a client before version 5 will evidently never acknowledge.
+    /// Drops a message that a client before version 5 has skipped, if `mqtt.drop_overtaken` allows that.
     fn give_up_overtaken(&mut self) {
-        if !self.is_version_5()
+        if self.service.drops_overtaken
+            && !self.is_version_5()
             && let Some(entry) = self.outgoing.window.give_up()
         {
             self.service.metrics.deliveries.given_up.inc();
-            let why = "message dropped: the client acknowledges newer messages, but not this one, which may be too large for it";
+            let why = "message dropped: the client acknowledges newer messages, but not this one, which may be too large for it (mqtt.drop_overtaken)";
             self.report(&entry.topic, why);
             self.settle(entry);
         }

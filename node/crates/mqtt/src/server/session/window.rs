@@ -1,7 +1,7 @@
 //! The messages with QoS 1 or 2 that a client has not acknowledged completely.
 //!
 //! Some clients never acknowledge certain messages: PubSubClient ignores those that are larger than its buffer. A client
-//! acknowledges messages in order (MQTT 3.1.1, 4.6), so a message that was overtaken can be dropped when the window is full.
+//! should acknowledge in order (MQTT 3.1.1, 4.6), so `mqtt.drop_overtaken` drops an overtaken message when the window is full.
 
 use crate::{protocol::QoS, server::message::SharedTicket};
 use banyan_edge_core::topics::Receipt;
