@@ -71,10 +71,9 @@ impl Archive {
     /// # Panics
     /// The command cannot be run.
     pub async fn verify(&self) -> Verdict {
-        let mut command = tokio::process::Command::new(&binaries::build().node);
+        let mut command = tokio::process::Command::from(binaries::banyan());
         command.args(["ctl", "verify", "-o", "json"]).arg(&self.place).envs(self.environment.clone());
-        let output =
-            command.env("BANYAN_PROFILE", "").kill_on_drop(true).output().await.expect("the binary runs");
+        let output = command.kill_on_drop(true).output().await.expect("the binary runs");
         let json = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>().next();
         let json = json.and_then(Result::ok).unwrap_or_default();
         let list = |name: &str| json[name].as_array().cloned().unwrap_or_default();

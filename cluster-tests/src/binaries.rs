@@ -23,6 +23,17 @@ impl Binaries {
     }
 }
 
+/// Returns a command that runs the `banyan` under test without the profile and the connection options of the person who runs the
+/// tests. They would send the command to that person's cluster, or with its certificates.
+pub fn banyan() -> Command {
+    let mut command = Command::new(&build().node);
+    for option in ["NODE", "CA", "CERTIFICATE", "KEY", "EDGE", "TOKEN_FILE"] {
+        command.env_remove(format!("BANYAN_{option}"));
+    }
+    command.env("BANYAN_PROFILE", "");
+    command
+}
+
 /// Returns the binaries that `cluster-tests/build-release` has built for a release. Reports a skip if there are none.
 pub fn released(version: &str) -> Option<Binaries> {
     let home = || std::env::home_dir().unwrap_or_default().join(".cache");

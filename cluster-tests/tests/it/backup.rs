@@ -5,7 +5,7 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::Output;
 use std::time::{Duration, Instant};
 
 use banyan_testkit::wait::eventually;
@@ -26,7 +26,7 @@ const OWNER: &str = "/m2m/applications/owner";
 const LIMIT: Duration = Duration::from_secs(30);
 
 fn ctl(arguments: &[&str]) -> Output {
-    let mut command = Command::new(&binaries::build().node);
+    let mut command = binaries::banyan();
     command.arg("ctl").args(arguments).output().expect("it can be run")
 }
 
@@ -321,7 +321,7 @@ fn an_object_store_backup_is_atomic_and_restores_a_cluster() {
         expect("register", 201, gateway.create("/m2m/scls", &body::scl("gw", link)).await);
         let node = old.node_rpc(0).to_owned();
         let ctl = |arguments: &[&str], secret: Option<&str>| {
-            let mut command = Command::new(&binaries::build().node);
+            let mut command = binaries::banyan();
             command.arg("ctl").args(arguments).envs(bucket.environment());
             if let Some(secret) = secret {
                 command.env("AWS_SECRET_ACCESS_KEY", secret);

@@ -110,7 +110,7 @@ fn second_process(cluster: &Cluster) -> String {
         .collect();
     let file = cluster.folder().join("second.toml");
     fs::write(&file, config).expect("the directory can be written");
-    let mut command = std::process::Command::new(&binaries::build().node);
+    let mut command = binaries::banyan();
     command.args(["node", "--config"]).arg(&file);
     let mut process = cluster_tests::process::Process::start("second", command, cluster.folder())
         .expect("it can be started");

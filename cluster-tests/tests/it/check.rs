@@ -1,6 +1,6 @@
 //! `banyan ctl check` against a full cluster succeeds and leaves no resources behind.
 
-use std::process::{Command, Output};
+use std::process::Output;
 use std::time::Duration;
 
 use cluster_tests::binaries;
@@ -13,7 +13,7 @@ const LIMIT: Duration = Duration::from_secs(120);
 
 /// Runs a command that takes the node's address from the environment, as in a pod.
 fn ctl(cluster: &Cluster, arguments: &[&str]) -> Output {
-    let mut command = Command::new(&binaries::build().node);
+    let mut command = binaries::banyan();
     command.arg("ctl").args(arguments).env("BANYAN_NODE", cluster.node_rpc(0));
     command.output().expect("it can be run")
 }

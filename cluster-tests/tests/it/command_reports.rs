@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 use cluster_tests::binaries;
@@ -14,8 +13,8 @@ const LIMIT: Duration = Duration::from_secs(120);
 
 /// Runs a command that must succeed, and returns its standard error.
 fn stderr(directory: &Path, line: &str, variables: &[(&str, &str)]) -> String {
-    let mut command = Command::new(&binaries::build().node);
-    command.args(line.split(' ')).current_dir(directory).env("BANYAN_PROFILE", "").env_remove("RUST_LOG");
+    let mut command = binaries::banyan();
+    command.args(line.split(' ')).current_dir(directory).env_remove("RUST_LOG");
     let output = command.envs(variables.iter().copied()).output().expect("the binary can be run");
     let text = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(output.status.success(), "{text}");

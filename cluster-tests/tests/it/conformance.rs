@@ -15,7 +15,6 @@ mod peer;
 mod play;
 
 use std::collections::BTreeMap;
-use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -53,7 +52,7 @@ fn one_process_conforms_over_coap() {
 async fn run_in_one_process(name: &'static str, coap: Option<String>) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let edge = format!("127.0.0.1:{}", free_ports(1)[0]);
-    let mut command = Command::new(&binaries::build().node);
+    let mut command = binaries::banyan();
     command.args(["dev", "--listen", &edge, "--authority", &edge, "--data"]).arg(dir.path().join("data"));
     command.args(coap.iter().flat_map(|address| ["--coap", address]));
     command.env("RUST_LOG", "warn");

@@ -6,7 +6,6 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use banyan_model::{Entity, deferred};
@@ -174,8 +173,7 @@ async fn run(mut place: Namespace, cut: Cut, killed: KilledProcess, lasts: Durat
 
 /// Checks that `banyan ctl` shows the stored requests, whichever node it uses.
 fn assert_ctl_lists_stored_requests(nscl: &Cluster) {
-    let mut ctl = Command::new(&binaries::build().node);
-    ctl.env("BANYAN_PROFILE", "");
+    let mut ctl = binaries::banyan();
     let output = ctl.args(["ctl", "saf", "--node", &nscl.node_rpcs()[0]]).output().expect("ctl runs");
     let stdout = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{stdout}{}", String::from_utf8_lossy(&output.stderr));

@@ -28,7 +28,7 @@ struct Trial {
 impl Trial {
     async fn start() -> Trial {
         let home = tempfile::tempdir().expect("a temporary directory");
-        let mut command = Command::new(&binaries::build().node);
+        let mut command = binaries::banyan();
         command.args(["dev", "--listen", "0"]);
         let dev = Process::start("dev", command, home.path()).expect("it can be started");
         let edge = eventually(READY_WITHIN, async || {
@@ -43,8 +43,9 @@ impl Trial {
     }
 
     fn command(&self, arguments: &str) -> Command {
-        let mut command = Command::new(&binaries::build().node);
+        let mut command = binaries::banyan();
         command.args(arguments.split(' ')).current_dir(self.home.path());
+        command.env_remove("BANYAN_PROFILE");
         command.env_remove("XDG_CONFIG_HOME").env("HOME", self.home.path()).env("BANYAN_EDGE", &self.edge);
         command
     }
@@ -251,7 +252,7 @@ fn ls_continues_after_a_container_that_cannot_be_read() {
         }
     });
     let home = tempfile::tempdir().expect("a temporary directory");
-    let mut command = Command::new(&binaries::build().node);
+    let mut command = binaries::banyan();
     command.args(["ls", "a", "-o", "csv", "--edge", &edge]);
     let output =
         command.env_remove("XDG_CONFIG_HOME").env("HOME", home.path()).output().expect("it can be run");

@@ -36,9 +36,9 @@ const DESTINATIONS: [&[&str]; 2] =
     [&["--to", "lake"], &["--position", "position", "--run", "cat > part.$$ && mv part.$$ window.$$"]];
 
 fn export(cluster: &Cluster, arguments: &[&str]) -> Command {
-    let mut command = Command::new(&binaries::build().node);
+    let mut command = binaries::banyan();
     command.args(["export", "#", "--edge", &format!("http://{}", cluster.edges()[0])]).args(arguments);
-    command.env("BANYAN_PROFILE", "").current_dir(cluster.folder());
+    command.current_dir(cluster.folder());
     command
 }
 

@@ -2,7 +2,6 @@
 //! NSCL failover and its own restart, and deregisters.
 
 use std::path::Path;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use banyan_proto::v1::{ProvisionedKey, RevokeKeys, keys_question};
@@ -98,7 +97,7 @@ impl Gateway {
     }
 
     fn start_with(dir: &Path, address: &str, text: &str) -> Gateway {
-        let process = start_process(Command::new(&binaries::build().node), dir, text);
+        let process = start_process(binaries::banyan(), dir, text);
         Gateway { dia: address.to_owned(), admin: None, process }
     }
 

@@ -1,7 +1,6 @@
 //! A browser reads a live stream and switches to the other edge when its edge is killed; `banyan tail` waits for its
 //! edge to return. Both get every value once and in order, while leaders are also killed.
 
-use std::process::Command;
 use std::time::Duration;
 
 use banyan_http::{AnswerBody, Client, ClientConfig};
@@ -110,7 +109,7 @@ async fn write(mut device: Device, readings: String, end: watch::Receiver<bool>)
 
 /// Starts `banyan tail`, which uses a single edge and waits while that edge is down.
 fn tail(cluster: &Cluster, container: &str, from: &str) -> Process {
-    let mut command = Command::new(&binaries::build().node);
+    let mut command = binaries::banyan();
     command.args(["tail", container, "-o", "raw", "--from", from]);
     command.env("BANYAN_EDGE", format!("http://{}", cluster.edges()[0]));
     Process::start("tail", command, cluster.folder()).expect("it can be started")

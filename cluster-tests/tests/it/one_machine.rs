@@ -33,8 +33,9 @@ impl User {
     }
 
     fn command(&self, arguments: &[&str]) -> Command {
-        let mut command = Command::new(&binaries::build().node);
+        let mut command = binaries::banyan();
         command.args(arguments).current_dir(self.0.path());
+        command.env_remove("BANYAN_PROFILE");
         command.env_remove("XDG_CONFIG_HOME").env("HOME", self.0.path());
         command
     }

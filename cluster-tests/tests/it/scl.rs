@@ -1,6 +1,5 @@
 //! A complete SCL in one process, for tests that need several of them.
 
-use std::process::Command;
 use std::time::Duration;
 
 use banyan_testkit::wait::eventually;
@@ -22,7 +21,7 @@ impl Scl {
     pub(crate) fn start(id: &str) -> Scl {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let address = format!("127.0.0.1:{}", free_ports(1)[0]);
-        let mut command = Command::new(&binaries::build().node);
+        let mut command = binaries::banyan();
         command.args(["dev", "--listen", &address, "--scl-id", id]);
         command.env("RUST_LOG", "warn,banyan::delivery=debug");
         let process = Process::start(id, command, dir.path()).expect("the process starts");

@@ -67,7 +67,7 @@ fn a_member_whose_clock_is_a_day_ahead_is_reported() {
         .await;
         assert!(offsets(&cluster).await.iter().all(|(_, offset)| offset.abs() < 1.0), "they share one clock");
 
-        let mut command = Command::new(&binaries::build().node);
+        let mut command = binaries::banyan();
         command.args(["node", "--config"]).arg(cluster.folder().join("node-3.toml"));
         let _ahead = start_with_clock("ahead", command, 86_400, cluster.folder());
         let member = cluster.node_rpc(3);

@@ -135,9 +135,9 @@ fn a_restore_continues_at_the_next_leader_while_the_application_writes() {
         let at = archive.shipped().await.to_string();
         assert!(device.delete(METER).await.unwrap().status < 300);
         let leader = cluster.leader(METER).await;
-        let mut command = tokio::process::Command::new(&cluster_tests::binaries::build().node);
+        let mut command = tokio::process::Command::from(cluster_tests::binaries::banyan());
         command.args(["ctl", "restore", METER, "--at", &at, "--node", cluster.node_rpc((leader + 1) % 3)]);
-        let running = tokio::spawn(command.env("BANYAN_PROFILE", "").kill_on_drop(true).output());
+        let running = tokio::spawn(command.kill_on_drop(true).output());
         eventually(LIMIT, async || {
             match device.create(&collection, &body::content_instance(None, "new")).await {
                 Ok(reply) if reply.status == 201 => Ok(()),

@@ -59,9 +59,8 @@ pub(super) async fn store_deepest(cluster: &Cluster, readings: &str) -> String {
 }
 
 fn banyan(cluster: &Cluster, line: &str) -> Command {
-    let mut command = Command::new(&binaries::build().node);
+    let mut command = binaries::banyan();
     command.args(line.split(' ')).args(["--edge", &format!("http://{}", cluster.edges()[0])]);
-    command.env("BANYAN_PROFILE", "");
     command
 }
 

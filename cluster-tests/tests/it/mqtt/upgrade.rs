@@ -109,8 +109,8 @@ async fn start_with_released_data() -> Cluster {
 }
 
 async fn ctl(words: &[&str]) -> String {
-    let mut command = tokio::process::Command::new(&binaries::build().node);
-    command.arg("ctl").args(words).args(["--node", NODE]).env("BANYAN_PROFILE", "");
+    let mut command = tokio::process::Command::from(binaries::banyan());
+    command.arg("ctl").args(words).args(["--node", NODE]);
     let output = command.output().await.expect("the binary can be run");
     assert!(output.status.success(), "{words:?}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8_lossy(&output.stdout).into_owned()

@@ -78,9 +78,8 @@ fn the_settings_of_an_edge_take_effect_at_a_gateway() {
             .split_whitespace()
             .find_map(|field| field.strip_prefix("rpc="))
             .expect("the node logs its port");
-        let mut status = Command::new(&binaries::build().node);
-        let status =
-            status.args(["ctl", "status", "--node", node]).env("BANYAN_PROFILE", "").output().unwrap();
+        let mut status = binaries::banyan();
+        let status = status.args(["ctl", "status", "--node", node]).output().unwrap();
         assert!(String::from_utf8_lossy(&status.stderr).contains("requires TLS"), "{status:?}");
     });
 }

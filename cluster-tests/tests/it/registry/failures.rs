@@ -127,14 +127,9 @@ fn a_preset_and_a_campaign_survive_kills() {
 }
 
 fn spawn_ctl(cluster: &Cluster, command: &str, node: usize) -> Child {
-    let mut process = Command::new(&binaries::build().node);
+    let mut process = Command::from(binaries::banyan());
     process.arg("ctl").args(command.split_whitespace()).args(["--node", cluster.node_rpc(node)]);
-    process
-        .env("BANYAN_PROFILE", "")
-        .stdout(Stdio::null())
-        .kill_on_drop(true)
-        .spawn()
-        .expect("the binary can be run")
+    process.stdout(Stdio::null()).kill_on_drop(true).spawn().expect("the binary can be run")
 }
 
 /// Kills a node, and starts everything that is not running.

@@ -1,6 +1,5 @@
 //! A gateway keeps its root key and its connection key through faults that say nothing about them.
 
-use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -108,7 +107,7 @@ impl Site {
         );
         let file = nscl.folder().join("gateway.toml");
         std::fs::write(&file, settings).expect("the directory can be written");
-        let mut command = Command::new(&binaries::build().node);
+        let mut command = binaries::banyan();
         command.args(["gateway", "--config"]).arg(file).env("RUST_LOG", "info");
         command.envs(clock.into_iter().flat_map(Disk::environment));
         let gateway = Process::start("gateway", command, nscl.folder()).expect("the process starts");

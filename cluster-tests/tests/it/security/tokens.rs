@@ -1,6 +1,5 @@
 //! The lifecycle of bearer tokens at every edge, from creation with `banyan ctl` to revocation.
 
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use cluster_tests::binaries;
@@ -15,7 +14,7 @@ const REVOKED_WITHIN: Duration = Duration::from_secs(1);
 
 /// Returns the standard output of `banyan ctl token`.
 pub(super) fn ctl(cluster: &Cluster, arguments: &[&str]) -> String {
-    let mut command = Command::new(&binaries::build().node);
+    let mut command = binaries::banyan();
     command.args(["ctl", "token"]).args(arguments).args(["--node", cluster.node_rpc(0)]);
     let output = command.output().expect("it can be run");
     let stdout = String::from_utf8_lossy(&output.stdout);
