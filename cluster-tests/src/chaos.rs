@@ -161,6 +161,7 @@ fn cluster_config() -> Config {
         edges: EDGES,
         leader_return_ms: 1_500,
         mqtt: true,
+        mqtt_settings: streams::MQTT_SETTINGS,
         onem2m: true,
         coap: true,
         ..Config::default()

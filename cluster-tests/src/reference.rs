@@ -17,7 +17,7 @@ pub use service::Service;
 use std::fs;
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::process::Output;
 use std::time::Duration;
 
 use tempfile::TempDir;
@@ -113,11 +113,13 @@ impl Installation {
             installation.contact.location_hook(),
         ));
         if options.cluster_binaries.is_some() {
-            // Release 0.4.0 would reject this setting.
+            // Release 0.4.0 would reject these settings.
             for edge in &installation.edges {
                 edge.edit_settings(|settings| {
                     let mqtt = settings["mqtt"].as_table_mut().expect("MQTT is enabled");
-                    assert_eq!(mqtt.remove("drop_overtaken"), Some(false.into()));
+                    for setting in ["drop_overtaken", "queue_messages_max", "emqx_topics"] {
+                        assert!(mqtt.remove(setting).is_some(), "{setting}");
+                    }
                 });
             }
         }
@@ -181,7 +183,7 @@ impl Installation {
 
     /// Runs `banyan` with the profile that `init` saved. Spaces separate the arguments.
     pub fn try_banyan(&self, arguments: &str) -> Output {
-        let mut command = Command::new(&binaries::build().node);
+        let mut command = binaries::banyan();
         command.args(arguments.split_whitespace()).current_dir(&self.directory);
         command.env("XDG_CONFIG_HOME", self.directory.path()).env_remove("BANYAN_PROFILE");
         command.envs(self.operator_shim.environment());

@@ -22,11 +22,19 @@ edge:
   config:
     # Prevents a gateway from registering another gateway's address.
     mid: {links: own}
+    # The MQTT subscriptions of all devices that share a login.
+    limits: {identity_watches_max: 200000}
     mqtt:
       # New MQTT topics delete their messages after this many days. 0 keeps them.
       age_days_max: 90
       # Keep every QoS 1 message until its subscriber acknowledges it, in any order.
       drop_overtaken: false
+      # Offline subscribers get this many messages of each topic, even if the topic keeps a shorter history.
+      queue_messages_max: 1000
+      # Home Assistant subscribes to the topics of each entity separately.
+      subscriptions_max: 10000
+      # $queue/ is a shared subscription, and the other special topics of EMQX are rejected.
+      emqx_topics: true
   resources:
     requests: {cpu: "1", memory: 1Gi}
     limits: {memory: 1Gi}

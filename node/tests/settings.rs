@@ -209,7 +209,10 @@ fn check_units<T: DeserializeOwned + Debug>(heading: &str) {
             _ => continue,
         };
         let read = |value: &str| {
-            let line = format!("{name} = {value}");
+            let line = match name.strip_prefix("mqtt.keep.") {
+                Some(key) => format!("mqtt.keep = [{{ topics = 'a', {key} = {value} }}]"),
+                None => format!("{name} = {value}"),
+            };
             format!("{:?}", settings_file::parse::<T>(&line).unwrap_or_else(|why| panic!("{line}: {why}")))
         };
         assert_eq!(read(&format!("{text:?}")), read(&number.to_string()), "{name}");

@@ -150,6 +150,11 @@ pub enum LaterFeature {
     UnusedTopics,
     /// Runs of trimmed records in the state store, and compressed snapshots.
     CompactRecords,
+    /// The queues of MQTT topics, the unacknowledged messages of shared subscriptions, and packet IDs that are kept for longer
+    /// than eight days.
+    MqttQueues,
+    /// Secrets of devices that consist of the hash of a password.
+    PasswordHashes,
 }
 
 impl LaterFeature {
@@ -169,6 +174,8 @@ impl LaterFeature {
         LaterFeature::SteppedDeletion,
         LaterFeature::UnusedTopics,
         LaterFeature::CompactRecords,
+        LaterFeature::MqttQueues,
+        LaterFeature::PasswordHashes,
     ];
 
     /// Returns the name under which the feature is stored, sent and shown.
@@ -188,6 +195,8 @@ impl LaterFeature {
             LaterFeature::SteppedDeletion => "stepped-deletion",
             LaterFeature::UnusedTopics => "unused-topics",
             LaterFeature::CompactRecords => "compact-records",
+            LaterFeature::MqttQueues => "mqtt-queues",
+            LaterFeature::PasswordHashes => "password-hashes",
         }
     }
 
@@ -207,7 +216,9 @@ impl LaterFeature {
             | LaterFeature::ClockRepair
             | LaterFeature::SteppedDeletion
             | LaterFeature::UnusedTopics
-            | LaterFeature::CompactRecords => "0.5.0",
+            | LaterFeature::CompactRecords
+            | LaterFeature::MqttQueues
+            | LaterFeature::PasswordHashes => "0.5.0",
         }
     }
 

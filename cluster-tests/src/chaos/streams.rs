@@ -27,6 +27,10 @@ use publisher::{Publisher, Stream};
 /// The name of the application within a round.
 pub(super) const APPLICATION: &str = "streams";
 
+/// The first topic of each stream has a history of one message, so its subscribers depend on its queue.
+pub(super) const MQTT_SETTINGS: &str = "queue_messages_max = 10000
+keep = [{ topics = '+/qos1-0', instances_max = 1 }, { topics = '+/qos2-0', instances_max = 1 }]";
+
 const LEVELS: [QoS; 2] = [QoS::AtLeastOnce, QoS::ExactlyOnce];
 /// Number of members of the shared subscription.
 const MEMBERS: usize = 2;
@@ -96,7 +100,7 @@ impl Streams {
 
     async fn check_containers(&self, run: &Run<'_>, stream: &Stream) -> Result<(), String> {
         let mut device = run.cluster.device(&self.owner);
-        for topic in &stream.topics {
+        for topic in &stream.topics[1..] {
             let container = topic.rsplit('/').next().unwrap_or_default();
             let instances = format!("{}/containers/{container}/contentInstances", self.owner);
             let values = stored_within(&mut device, &instances, SERVES_WITHIN).await;

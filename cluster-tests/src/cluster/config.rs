@@ -60,6 +60,8 @@ pub struct Config {
     pub mid_address: String,
     /// Makes edges also listen for MQTT: [`Cluster::mqtt`](super::Cluster::mqtt). Default: no.
     pub mqtt: bool,
+    /// Further lines of the edges' table `[mqtt]`.
+    pub mqtt_settings: &'static str,
     /// Makes edges also serve oneM2M, under its default names. Default: no.
     pub onem2m: bool,
     /// Makes edges listen for CoAP and LwM2M: [`Cluster::coap`](super::Cluster::coap). Default: no.
@@ -133,6 +135,7 @@ impl Default for Config {
             trusted_gateway: None,
             mid_address: "127.0.0.1".to_owned(),
             mqtt: false,
+            mqtt_settings: "",
             onem2m: false,
             coap: false,
             managed_devices: false,

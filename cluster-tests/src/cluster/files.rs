@@ -119,7 +119,7 @@ impl Cluster {
                     text.push_str("\n[onem2m]\nenabled = true\n");
                 }
                 if config.mqtt {
-                    text.push_str(&format!("\n[mqtt]\nlisten = {:?}\n", mqtt[i]));
+                    text.push_str(&format!("\n[mqtt]\nlisten = {:?}\n{}\n", mqtt[i], config.mqtt_settings));
                 }
                 let coap = CoapAddresses {
                     udp: coap_udp[i].clone(),

@@ -15,10 +15,12 @@ mod setup;
 
 mod access;
 mod delivery;
+mod fleets;
 mod freezes;
 mod limits;
 mod listeners;
 mod many_topics;
+mod queues;
 mod quota;
 mod retention;
 mod sessions;

@@ -7,6 +7,7 @@ mod hanging_servers;
 mod identity;
 mod large_deletion;
 mod listeners;
+mod migration;
 mod mixed_times;
 mod neighbors;
 mod presence;

@@ -322,7 +322,7 @@ impl Config {
             return wrong("public_uri", "must be http(s)://host[:port] with no path");
         }
         let has_client_ca = self.edge.tls.as_ref().is_some_and(|tls| tls.client_ca.is_some());
-        let knows_peers = has_client_ca || self.coap.knows_peers();
+        let knows_peers = has_client_ca || self.coap.knows_peers() || !self.edge.issuers.is_empty();
         if self.open != self.credentials.is_empty() && (self.open || !knows_peers) {
             return wrong("credentials", "set exactly one of [[credentials]] and open = true");
         }

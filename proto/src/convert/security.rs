@@ -115,7 +115,7 @@ mod tests {
         );
         let shown = format!(
             "{shown} {:?} {:?} {:?}",
-            v1::DeviceSecret { password: "171".to_owned(), key: secret.clone() },
+            v1::DeviceSecret { password: "171".to_owned(), key: secret.clone(), hash: String::new() },
             v1::ProvisionedKey { kmr: secret.clone(), ..Default::default() },
             v1::RotatedKey { kmr: secret, ..Default::default() },
         );

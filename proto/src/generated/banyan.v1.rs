@@ -1786,7 +1786,8 @@ pub struct SealedSecret {
     #[prost(bytes = "bytes", tag = "2")]
     pub digest: ::prost::bytes::Bytes,
 }
-/// `key` is the pre-shared key for DTLS.
+/// `key` is the pre-shared key for DTLS. A secret with the `hash` of a password has no other field, and requires the feature
+/// `password-hashes`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 #[prost(skip_debug)]
 pub struct DeviceSecret {
@@ -1794,6 +1795,8 @@ pub struct DeviceSecret {
     pub password: ::prost::alloc::string::String,
     #[prost(bytes = "bytes", tag = "2")]
     pub key: ::prost::bytes::Bytes,
+    #[prost(string, tag = "3")]
+    pub hash: ::prost::alloc::string::String,
 }
 /// The device has accepted the values with this digest, or rejected them with `fault`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2240,13 +2243,18 @@ pub struct DeviceAccount {
     pub factory: ::core::option::Option<AccountSecret>,
     #[prost(bool, tag = "9")]
     pub sends_next: bool,
+    #[prost(sint64, tag = "10")]
+    pub deleted_ms: i64,
 }
+/// A hash replaces `secret`, because an older edge would take a `secret` without a password for the empty password.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AccountSecret {
     #[prost(message, optional, tag = "1")]
     pub secret: ::core::option::Option<DeviceSecret>,
     #[prost(bytes = "bytes", tag = "2")]
     pub digest: ::prost::bytes::Bytes,
+    #[prost(string, tag = "3")]
+    pub hash: ::prost::alloc::string::String,
 }
 /// A record without its sealed secrets, with the leader's knowledge of the device.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3402,6 +3410,8 @@ pub struct BrokerResult {
     /// For `group_progress`. Absent if the group no longer exists.
     #[prost(message, optional, tag = "6")]
     pub position: ::core::option::Option<TopicPosition>,
+    #[prost(message, repeated, tag = "7")]
+    pub unacknowledged: ::prost::alloc::vec::Vec<InstanceRef>,
 }
 /// Stores a message as an instance.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3445,6 +3455,39 @@ pub struct MqttPublish {
     /// The publisher could not create the container again, so it must not be removed.
     #[prost(bool, tag = "14")]
     pub keeps_container: bool,
+    /// If set, the message also enters the queue of its topic. It requires the feature `mqtt-queues`.
+    #[prost(message, optional, tag = "15")]
+    pub queue: ::core::option::Option<MqttQueueLimits>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MqttQueueLimits {
+    #[prost(uint64, tag = "1")]
+    pub messages_max: u64,
+    #[prost(uint64, tag = "2")]
+    pub bytes_max: u64,
+    #[prost(uint64, tag = "3")]
+    pub age_seconds_max: u64,
+}
+/// The state of a topic's queue.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MqttQueueRecord {
+    /// No queued message has a lower sequence number.
+    #[prost(uint64, tag = "1")]
+    pub first: u64,
+    #[prost(uint64, tag = "2")]
+    pub messages: u64,
+    #[prost(uint64, tag = "3")]
+    pub bytes: u64,
+    #[prost(uint64, tag = "4")]
+    pub age_seconds_max: u64,
+    /// The time of the record's timer.
+    #[prost(sint64, tag = "5")]
+    pub due_ms: i64,
+    /// The last message that was removed because the queue was full.
+    #[prost(uint64, tag = "6")]
+    pub overflow_order: u64,
+    #[prost(uint64, tag = "7")]
+    pub overflow_sequence: u64,
 }
 /// Limits of new containers; 0 selects the SCL's default.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3467,6 +3510,9 @@ pub struct MqttCreation {
     /// If not 0, a hash that identifies a member of a space. In a stored will, it requires the feature `unused-topics`.
     #[prost(fixed64, tag = "7")]
     pub member: u64,
+    /// In a stored will, it requires the feature `mqtt-queues`.
+    #[prost(uint64, tag = "8")]
+    pub bytes_max: u64,
 }
 /// The connection that writes. A subtree rejects writes with a lower number than the client's fence.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3482,6 +3528,9 @@ pub struct MqttWriter {
     /// Packet IDs of a session with another number are forgotten.
     #[prost(uint64, tag = "4")]
     pub session: u64,
+    /// If not 0, how long the session can be offline. It requires the feature `mqtt-queues`.
+    #[prost(uint64, tag = "5")]
+    pub offline_seconds_max: u64,
 }
 /// PUBREL: the packet ID may be used for a new message.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3633,12 +3682,15 @@ pub struct MqttGroupId {
     pub number: u64,
 }
 /// Advances the position of a group, and returns it.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MqttGroupProgress {
     #[prost(message, optional, tag = "1")]
     pub group: ::core::option::Option<MqttGroupId>,
     #[prost(message, optional, tag = "2")]
     pub position: ::core::option::Option<TopicPosition>,
+    /// The messages up to the position that no member has acknowledged. It requires the feature `mqtt-queues`.
+    #[prost(message, repeated, tag = "3")]
+    pub unacknowledged: ::prost::alloc::vec::Vec<InstanceRef>,
 }
 /// An order for every slot: `orders\[i\]` applies to the slots above `last_slots\[i - 1\]` and up to `last_slots\[i\]`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3776,12 +3828,14 @@ pub struct MqttWriterRecord {
     #[prost(sint64, tag = "5")]
     pub expires_at_ms: i64,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MqttGroupRecord {
     #[prost(uint64, tag = "1")]
     pub number: u64,
     #[prost(message, optional, tag = "2")]
     pub position: ::core::option::Option<TopicPosition>,
+    #[prost(message, repeated, tag = "3")]
+    pub unacknowledged: ::prost::alloc::vec::Vec<InstanceRef>,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -7934,6 +7988,9 @@ pub struct EdgeReport {
     /// Rejected MQTT connections and messages, at most 100.
     #[prost(message, repeated, tag = "291")]
     pub mqtt_refusals: ::prost::alloc::vec::Vec<MqttRefusal>,
+    /// The roots of the MQTT spaces in the edge's settings.
+    #[prost(string, repeated, tag = "300")]
+    pub mqtt_spaces: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MqttRefusal {
@@ -9011,6 +9068,9 @@ pub struct TopicRead {
     /// The sender knows `TopicPage.undecided_slots`.
     #[prost(bool, tag = "7")]
     pub reports_undecided: bool,
+    /// The reader has no use for messages with QoS 0.
+    #[prost(bool, tag = "8")]
+    pub skips_at_most_once: bool,
 }
 /// Messages with the same order are in one page.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -9023,6 +9083,9 @@ pub struct TopicPage {
     /// messages, and the edge reads the other slots separately.
     #[prost(fixed64, repeated, tag = "3")]
     pub undecided_slots: ::prost::alloc::vec::Vec<u64>,
+    /// In the first page, some of the addresses whose queues have dropped messages that the read would have returned.
+    #[prost(string, repeated, tag = "4")]
+    pub overflowed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Generated client implementations.
 pub mod broker_client {

@@ -178,6 +178,8 @@ const MESSAGES: &[(&str, Again)] = &[
     ("BrokerResults", again::<v1::BrokerResults>),
     ("BrokerResult", again::<v1::BrokerResult>),
     ("MqttPublish", again::<v1::MqttPublish>),
+    ("MqttQueueLimits", again::<v1::MqttQueueLimits>),
+    ("MqttQueueRecord", again::<v1::MqttQueueRecord>),
     ("MqttCreation", again::<v1::MqttCreation>),
     ("MqttWriter", again::<v1::MqttWriter>),
     ("MqttRelease", again::<v1::MqttRelease>),

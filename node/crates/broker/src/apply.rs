@@ -6,6 +6,7 @@
 mod client;
 mod group;
 mod message;
+mod queue;
 mod remote_copies;
 mod reserve;
 mod subscriptions;
@@ -159,6 +160,8 @@ impl<V: TreeView> Context<'_, V> {
             self.client_timer(path, timer)?;
         } else if timer.suffix.starts_with(records::WRITER) {
             self.writer_timer(path, timer)?;
+        } else if timer.suffix == records::QUEUE {
+            self.queue_timer(path, timer)?;
         } else if timer.suffix == REMOVABLE {
             self.removal_timer(path, timer)?;
         } else if timer.suffix.starts_with(records::RESERVE) {

@@ -4,6 +4,7 @@
 //! - [`Position`]: how far a subscriber has got in every slot
 //! - [`Trie`]: finds the patterns that match an address
 //! - [`apply`]: the changes that a batch of messages and session operations makes
+//! - [`queue`]: the messages that outlast the limits of their container
 //! - [`records`]: the stored sessions, and the indexes that a leader reads
 //! - [`remote_copies`]: the last known state of accessRights on other SCLs
 //! - [`Reserve`]: shares the end of a space's resource quota among its members
@@ -15,6 +16,7 @@
 pub mod address;
 pub mod apply;
 mod position;
+pub mod queue;
 pub mod records;
 pub mod remote_copies;
 mod reserve;

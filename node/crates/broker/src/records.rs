@@ -10,6 +10,8 @@
 //! | subtree | `w`, digest of the session | `MqttWriterRecord` |
 //! | subtree | `n`, hash of a member | `MqttReserveRecord` |
 //! | container | `t` | the time of the timer that removes the container if it is unused |
+//! | container | `u` | `MqttQueueRecord` |
+//! | container | `q`, sequence number | a message in the queue |
 //!
 //! Deleting a resource deletes the records at and below its path. Two indexes belong to the shard: the timers by time,
 //! and the connections by edge. Their entries may outlive the records, and are removed when they are used.
@@ -34,6 +36,8 @@ pub(crate) const SUBSCRIPTION: &[u8] = b"f";
 pub(crate) const GROUP: &[u8] = b"g";
 pub(crate) const MEMBER: &[u8] = b"m";
 pub(crate) const WRITER: &[u8] = b"w";
+pub(crate) const QUEUE: &[u8] = b"u";
+pub(crate) const QUEUED: &[u8] = b"q";
 pub(crate) const RESERVE: &[u8] = b"n";
 /// The suffix of the timer of [`crate::remote_copies`].
 pub(crate) const COPIES: &[u8] = b"a";

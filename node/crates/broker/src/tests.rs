@@ -1,5 +1,6 @@
 //! Applies batches to a tree in memory.
 
+mod queue;
 mod unused;
 
 use crate::{
@@ -60,7 +61,7 @@ fn retained(topic: &str, payload: &str) -> v1::MqttPublish {
 }
 
 fn writer(connection: u64, fence: u64) -> Option<v1::MqttWriter> {
-    Some(v1::MqttWriter { client: "c".into(), connection, fence, session: 1 })
+    Some(v1::MqttWriter { client: "c".into(), connection, fence, session: 1, offline_seconds_max: 0 })
 }
 
 fn connect(serial: u64, expiry_seconds: u64, will_delay: Option<u64>) -> v1::MqttConnect {

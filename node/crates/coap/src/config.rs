@@ -2,7 +2,7 @@
 
 use crate::protocol::PskOwner;
 use banyan_edge_core::config::{ConfigError, KeyEntry, SharedConfig};
-use banyan_net::tls::{Certificates, ClientFiles, DtlsFiles, KeyFiles};
+use banyan_net::tls::{Certificates, ClientFiles, ClientPolicy, DtlsFiles, KeyFiles};
 use data_encoding::HEXLOWER_PERMISSIVE;
 use documented::DocumentedFields;
 use ipnet::IpNet;
@@ -113,11 +113,11 @@ impl Coap {
         if let Some((keys, clients)) = self.certificate_files()? {
             certificates.add("coap", keys, Some(clients));
         }
-        self.read_certificates().map(drop)
+        self.read_certificates(ClientPolicy::default()).map(drop)
     }
 
-    pub(crate) fn read_certificates(&self) -> Result<Option<DtlsFiles>, ConfigError> {
-        let files = self.certificate_files()?.map(|(keys, clients)| DtlsFiles::read(keys, clients));
+    pub(crate) fn read_certificates(&self, policy: ClientPolicy) -> Result<Option<DtlsFiles>, ConfigError> {
+        let files = self.certificate_files()?.map(|(keys, clients)| DtlsFiles::read(keys, clients, policy));
         files.transpose().map_err(|source| ConfigError::Tls { setting: "coap", source: source.into() })
     }
 
@@ -238,6 +238,10 @@ mod tests {
         for text in ["10.64.0.0", "10.64.0.0/1", "10.0.0.0/33", "apn"] {
             assert_eq!(network(text), None, "{text}");
         }
-        assert!(Coap { client_crl: Some("crl.pem".into()), ..Coap::default() }.read_certificates().is_err());
+        assert!(
+            Coap { client_crl: Some("crl.pem".into()), ..Coap::default() }
+                .read_certificates(ClientPolicy::default())
+                .is_err()
+        );
     }
 }

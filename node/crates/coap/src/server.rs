@@ -197,7 +197,9 @@ impl Inbound for CoapListeners {
                 handshakes_per_second: config.limits.handshakes_per_second,
                 gauge: metrics.sessions.clone(),
                 counters: Arc::clone(&metrics.dtls),
-                certificates: settings.read_certificates()?.map(|files| (files, Box::new(owners) as _)),
+                certificates: settings
+                    .read_certificates(config.client_policy(None))?
+                    .map(|files| (files, Box::new(owners) as _)),
             };
             let listener =
                 DtlsListener::with_options(Arc::clone(&port.socket), Arc::clone(&keys) as _, options)?;

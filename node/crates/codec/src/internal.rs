@@ -1,6 +1,6 @@
 //! Items for the other crates of this workspace. The compatibility promise does not cover them.
 
-pub use crate::readings::batch::read_message;
 pub use crate::readings::footprint::Footprint;
 pub use crate::readings::origin::{set_origin, split_origin};
+pub use crate::readings::{batch::read_message, shape::OWNTRACKS};
 pub use crate::text_encoding::{EncodedText, Evidence};

@@ -28,7 +28,7 @@ mod query;
 mod reading;
 mod regular;
 mod samples;
-mod shape;
+pub(crate) mod shape;
 pub mod sparkplug;
 mod summary;
 mod table;

@@ -27,7 +27,7 @@ use banyan_http::{Client as HttpClient, ClientConfig};
 use banyan_management::{lwm2m::Resources, mapping::Mapping};
 use banyan_net::{
     Channel, Plain,
-    tls::{KeyFiles, OldSuites},
+    tls::{KeyFiles, old_suites_server},
 };
 use old_devices::DeviceTls;
 use service::Devices;
@@ -182,12 +182,7 @@ impl Inbound for DeviceListeners {
 fn old_suites(config: &SharedConfig, is_wanted: bool) -> Result<Option<Arc<dyn Channel>>, ConfigError> {
     let Some(files) = config.tls.as_ref().filter(|_| is_wanted) else { return Ok(None) };
     let keys = KeyFiles { certificate: files.certificate.clone(), key: files.key.clone() };
-    let read = if files.is_optional_at(TLS_SETTING) {
-        OldSuites::with_optional_certificate
-    } else {
-        OldSuites::read
-    };
-    let channel = read(keys, files.clients()?)
+    let channel = old_suites_server(keys, files.clients()?, config.client_policy(Some(TLS_SETTING)))
         .map_err(|source| ConfigError::Tls { setting: "devices.old_suites", source: source.into() })?;
     Ok(Some(Arc::new(channel)))
 }

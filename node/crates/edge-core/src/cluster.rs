@@ -3,7 +3,7 @@
 //! In reading order: `forward` receives the requests of all bindings and applies the rules for registrations
 //! (`registration`) and contacts; `poll` serves long polls and `listing` long listings; `readings` merges a container's
 //! readings and `live` streams new ones; `route` finds the route to another SCL; `channel_requests` sends to an SCL
-//! that has to poll; `tokens` looks up bearer tokens; `closures` receives revocations; `definitions` caches the
+//! that has to poll; `closures` receives revocations; `definitions` caches the
 //! types that an operator has added.
 
 pub(crate) mod channel_requests;
@@ -20,7 +20,6 @@ mod live;
 mod poll;
 mod readings;
 mod registration;
-mod tokens;
 mod unreached;
 
 pub use closures::{Revocable, follow};
@@ -30,7 +29,6 @@ pub use listing::Listings;
 pub use live::LiveStreams;
 pub use poll::Polls;
 pub use registration::{IvalPolicy, Registrations};
-pub(crate) use tokens::Tokens;
 pub use unreached::UnreachedSubscribers;
 
 use banyan_model::Timestamp;

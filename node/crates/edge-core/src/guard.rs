@@ -1,17 +1,23 @@
 //! The checks that every listener applies to its clients (docs/decisions/0083).
 //!
-//! An edge has one [`Guard`], so a client's limits are shared across all protocols. In reading order: `rates` limits
-//! requests per second, `identity` holds the current credentials, `reload` reloads their file, `removed_devices`
-//! disables the credentials of removed devices, `token_watches` detects when a cluster token expires or is revoked,
-//! `pools` allocates permits for streams, polls, listings and watches, and `pages` checks Host and Origin. `removals`
-//! looks up whether a device was removed, and `revocable_cache` caches such responses. `accounts` authenticates devices
-//! against the registry, `device_identity` applies that to requests, and `account_watches` detects when it no longer holds.
-//! `unless_blocked` applies blocks to clients that are identified by their address. `memory` has the memory budget.
+//! An edge has one [`Guard`], so a client's limits are shared across all protocols.
+//!
+//! | module | job |
+//! | --- | --- |
+//! | `rates`, `pools`, `memory` | limit requests per second, long operations, and bytes |
+//! | `pages` | checks Host and Origin |
+//! | `identity` | identifies a client by any of the following |
+//! | `reload`, `removed_devices` | keep the credentials in the settings current |
+//! | `tokens`, `issuers` | the cluster's tokens, and JSON Web Tokens |
+//! | `accounts`, `hashed_passwords`, `device_identity` | the credentials in the registry |
+//! | `removals`, `unless_blocked` | apply blocks to clients with other credentials |
+//! | `revocable_cache`, `stores` | cache the cluster's responses, and detect when a credential becomes invalid |
 
-mod account_watches;
 mod accounts;
 mod device_identity;
+mod hashed_passwords;
 mod identity;
+mod issuers;
 mod memory;
 mod pages;
 mod pools;
@@ -20,22 +26,24 @@ mod reload;
 mod removals;
 mod removed_devices;
 mod revocable_cache;
-mod token_watches;
+mod stores;
+mod tokens;
 mod unless_blocked;
 
 pub use accounts::{Account, Accounts, CredentialId, DeviceLogin, Verdict};
 pub use banyan_http::identity::CredentialWatch;
+pub(crate) use issuers::check_issuer;
 pub(crate) use pages::host_header;
+pub use reload::follow_file;
 pub use removals::{ANSWER_WITHIN, REMOVED, Removals};
-pub use revocable_cache::RevocableCache;
+pub use revocable_cache::{Accepted, CacheLimits, LookupError, RevocableCache, Subject};
 
 use crate::{
-    cluster::{Revocable, Tokens},
+    cluster::Revocable,
     config::{ConfigError, SharedConfig, millis},
     metrics::Metrics,
     presence::Presence,
 };
-use account_watches::AccountWatches;
 use banyan_client::Client;
 use banyan_net::{Budget, PerSecond, RequestRates, fair_budget};
 use identity::CurrentCredentials;
@@ -45,7 +53,8 @@ use std::{
     collections::HashSet,
     sync::{Arc, OnceLock},
 };
-use token_watches::TokenWatches;
+use stores::Stores;
+use tokens::Tokens;
 use tokio::sync::watch;
 
 /// The protocols' checks on new contents of the `--credentials` file.
@@ -63,10 +72,8 @@ pub struct Guard {
     /// The sclIds of removed devices, whose credentials in the settings are ignored. The lock is held while the
     /// credential list is rebuilt.
     removed_devices: Mutex<HashSet<String>>,
-    /// `None` if the edge does not accept the cluster's tokens.
-    tokens: Option<Arc<TokenWatches>>,
-    accounts: Arc<Accounts>,
-    account_watches: Arc<AccountWatches>,
+    stores: Stores,
+    jwt_rejections: Arc<issuers::Rejections>,
     presence: Arc<Presence>,
     rates: RequestRates,
     pools: Pools,
@@ -87,22 +94,20 @@ impl Guard {
         metrics: Arc<Metrics>,
     ) -> Guard {
         let tokens = (config.tokens && !config.open)
-            .then(|| TokenWatches::new(Tokens::new(client.clone(), millis(config.request_timeout_ms))));
+            .then(|| Tokens::new(client.clone(), millis(config.request_timeout_ms)));
         let rates = RequestRates::new(PerSecond {
             source: config.limits.source_requests_per_second,
             identity: config.limits.identity_requests_per_second,
             tenant: config.limits.tenant_requests_per_second,
         });
-        let accounts = Arc::new(Accounts::new(client.clone()));
         Guard {
-            account_watches: Arc::new(AccountWatches::new(Arc::clone(&accounts))),
-            accounts,
+            stores: Stores::new(tokens, Accounts::new(client.clone())),
+            jwt_rejections: metrics.register(issuers::Rejections::default()),
             presence: Arc::new(Presence::new(client.clone())),
             reloaded: watch::Sender::new(Arc::clone(&config)),
             reload_check,
             identity: OnceLock::new(),
             removed_devices: Mutex::default(),
-            tokens,
             rates,
             pools: Pools::new(&config),
             budget: fair_budget(config.limits.bodies_bytes_max, config.limits.body_bytes_max),
@@ -113,19 +118,14 @@ impl Guard {
         }
     }
 
-    /// Returns the component that must receive revocations.
+    /// Returns the component that must receive revocations, unless no client authenticates with the cluster's help.
     pub fn revocable(&self) -> Option<Arc<dyn Revocable>> {
-        Some(Arc::clone(self.tokens.as_ref()?) as _)
-    }
-
-    /// Returns the component that must receive the revocations of the device registry.
-    pub fn revocable_accounts(&self) -> Arc<dyn Revocable> {
-        Arc::clone(&self.account_watches) as _
+        (!self.config.open || self.config.has_dtls_client_ca).then(|| Arc::new(self.stores.clone()) as _)
     }
 
     /// Returns the accounts of the device registry.
     pub fn accounts(&self) -> &Arc<Accounts> {
-        &self.accounts
+        &self.stores.accounts
     }
 
     /// Returns the devices that are online at this edge.

@@ -2,10 +2,12 @@
 
 mod history;
 mod listener;
+mod rate_limited_log;
 mod requests;
 mod strangers;
 
 pub use history::{History, Totals};
+pub(crate) use rate_limited_log::RateLimitedLog;
 pub use requests::{CountingService, OneM2mOutcome};
 pub use strangers::RejectedDevices;
 
@@ -191,8 +193,8 @@ impl Metrics {
         listener: &'static str,
         channel: Arc<dyn Channel>,
     ) -> Arc<dyn Channel> {
-        let (connections, handshakes) = Default::default();
-        let listener = Arc::new(Listener { name: listener, connections, handshakes });
+        let (connections, handshakes, log) = Default::default();
+        let listener = Arc::new(Listener { name: listener, connections, handshakes, log });
         self.listeners.lock().push(Arc::clone(&listener));
         Arc::new(CountingChannel { channel, listener })
     }

@@ -53,8 +53,8 @@ pub use banyan_coap::config::{Coap, EntityOfAddress};
 pub use banyan_console::Config as Console;
 pub use banyan_devices::config::Devices;
 pub use banyan_edge_core::config::{
-    ConfigError, Cors, CredentialEntry, Edition, Egress, FurtherCredentials, KeyEntry, Limits, ReachSetting,
-    ServerTls,
+    ConfigError, Cors, CredentialEntry, Edition, Egress, FurtherCredentials, Issuer, KeyEntry, Limits,
+    ReachSetting, ServerTls,
 };
 pub use banyan_mqtt::config::{Mqtt, RenamedTopic, RetentionRule, TopicSpace};
 pub use banyan_onem2m::config::OneM2m;
@@ -84,6 +84,9 @@ pub struct Config {
     pub tokens: bool,
     /// Also accepts passwords and tokens over `listen`, where they can be intercepted. Default false.
     pub plaintext_credentials: bool,
+    /// Also accepts client certificates of X.509 version 1, which OpenSSL creates if it gets no extensions. Applies to
+    /// `tls.client_ca` and `coap.client_ca`. Default false.
+    pub version_1_certificates: bool,
     /// Scheme and authority at which subscribers reach this SCL; used as the prefix of addresses in notifications.
     /// Default: `http://` and the cluster's first authority, or else the first listener's address.
     pub public_uri: Option<String>,
@@ -111,6 +114,8 @@ pub struct Config {
     pub node_tls: Option<NodeTls>,
     /// Credentials of entities.
     pub credentials: Vec<CredentialEntry>,
+    /// Identity providers whose JSON Web Tokens are accepted.
+    pub issuers: Vec<Issuer>,
     /// Additional credentials, from a separate file.
     #[serde(skip)]
     pub further: Option<FurtherCredentials>,
@@ -146,6 +151,7 @@ impl Default for Config {
             open: false,
             tokens: true,
             plaintext_credentials: false,
+            version_1_certificates: false,
             public_uri: None,
             edition: Edition::default(),
             text_content: false,
@@ -157,6 +163,7 @@ impl Default for Config {
             tls: None,
             node_tls: None,
             credentials: Vec::new(),
+            issuers: Vec::new(),
             further: None,
             limits: Limits::default(),
             egress: Egress::default(),
@@ -254,6 +261,8 @@ impl Config {
             tls: self.tls.clone(),
             credentials: self.credentials.clone(),
             further: self.further.clone(),
+            issuers: self.issuers.clone(),
+            version_1_certificates: self.version_1_certificates,
             limits: self.limits.clone(),
             egress: self.egress.clone(),
             cors: self.cors.clone(),
@@ -301,8 +310,10 @@ impl Config {
             );
         }
         shared.check_open_mode()?;
+        shared.check_issuers()?;
         if !self.open
             && !self.tokens
+            && self.issuers.is_empty()
             && !shared.lists_credentials()
             && !shared.certifies_clients()
             && !self.coap.knows_peers()
@@ -354,12 +365,12 @@ impl Config {
                 let keys = KeyFiles { certificate: files.certificate.clone(), key: files.key.clone() };
                 let clients = files.clients()?;
                 certificates.add("tls", keys.clone(), clients.clone());
-                let server_tls = tls::ReloadingTls::read(keys, clients);
+                let server_tls = tls::reloading_server(keys, clients, shared.client_policy(None));
                 let tls_error = |source: TlsError| ConfigError::Tls { setting: "tls", source: source.into() };
                 Some(Arc::new(server_tls.map_err(tls_error)?))
             }
         };
-        let optional_tls = self.tls.as_ref().map(ServerTls::read_optional).transpose()?.flatten();
+        let optional_tls = shared.read_optional_tls()?;
         let contact_tls = match &self.egress.trusted {
             None => None,
             Some(file) => {

@@ -241,8 +241,6 @@ impl Edge {
         let stop = edge.stop.clone().drop_guard();
         let mut tasks = JoinSet::new();
         let mut revocable: Vec<Arc<dyn Revocable>> = edge.guard.revocable().into_iter().collect();
-        let watches_accounts = !config.open || edge.config.has_dtls_client_ca;
-        revocable.extend(watches_accounts.then(|| edge.guard.revocable_accounts()));
         tasks.spawn(Arc::clone(edge.guard.presence()).run(edge.stop.clone()));
         for listeners in &mut inbound {
             listeners.serve(&edge, &mut tasks)?;
@@ -337,6 +335,7 @@ async fn start_accepting_requests(startup: Startup) {
         edge.stop.clone().run_until_cancelled_owned(Arc::clone(guard).follow_credentials(scl.clone())),
     );
     tokio::spawn(edge.stop.clone().run_until_cancelled_owned(Arc::clone(guard).follow_removals(scl.clone())));
+    tokio::spawn(edge.stop.clone().run_until_cancelled_owned(Arc::clone(guard).follow_issuers()));
     let public_uri = public_uri(&config, &scl, addresses);
     let coap = Some(Arc::new(CoapTransport) as _);
     let sender =

@@ -16,7 +16,7 @@ pub use credentials::{Credential, CredentialError, Credentials, Secret};
 pub use device::{certificate_alias, device_key, device_password};
 pub use open::OpenMode;
 pub use presented::Presented;
-pub use reference::{CredentialRef, CredentialWatch, expiry};
+pub use reference::{CredentialRef, CredentialWatch, Validity, expiry};
 pub use scl::{SclIdentity, SclRegistry, needs_link};
 pub use token::{Digest, LookUpFuture, TokenLookup};
 

@@ -15,7 +15,7 @@ pub mod deletion {
         STILL_DELETING, deleted_root, hidden_range, is_marker, last_marked, marker, markers,
     };
 }
-pub use crate::apply::unused::{ContainerUse, REMOVABLE, remove_if_unused, retention_end};
+pub use crate::apply::unused::{ContainerUse, REMOVABLE, keeps_less, remove_if_unused, retention_end};
 pub use crate::query::{label_pattern::matches_label, nested::nested_containers};
 
 /// Returns the key of a container's index of names.

@@ -2,12 +2,15 @@
 
 use crate::{protocol::Limits, topics::Topics};
 use banyan_edge_core::config::{ConfigError, SharedConfig, millis};
+use banyan_proto::v1;
 use documented::DocumentedFields;
 use serde::{Deserialize, Serialize};
-use std::{net::SocketAddr, num::NonZeroU16, path::PathBuf};
+use std::{net::SocketAddr, num::NonZeroU16, path::PathBuf, time::Duration};
 
 /// Lower bound for `packet_bytes_max`, so that a long topic fits.
 const PACKET_BYTES_MIN: usize = 1 << 10;
+/// Upper bound for `session_days_max`, below the lifetime of a session's container.
+const SESSION_DAYS_MAX: u16 = 3_000;
 
 /// Listeners for MQTT 3.1, 3.1.1 and 5. Clients authenticate with the same credentials as over HTTP, and `[limits]` applies
 /// to them too.
@@ -34,6 +37,20 @@ pub struct Mqtt {
     pub drop_overtaken: bool,
     /// Maximum number of subscriptions per connection. Default 1,000.
     pub subscriptions_max: usize,
+    /// Number of days for which a persistent session is kept without a connection. An MQTT 5 client can request less.
+    /// Default 7.
+    pub session_days_max: u16,
+    /// Maximum number of QoS 1 and 2 messages that a topic keeps for offline and slow subscribers, even if its container
+    /// has evicted them. 0 keeps only what the container does. Default 0.
+    pub queue_messages_max: u32,
+    /// Maximum size of these messages for each topic. Default 16 MiB.
+    pub queue_bytes_max: u64,
+    /// Treat `$queue/` as a shared subscription, and reject the other special topics of EMQX. Default false: they are
+    /// ordinary topics, as in Mosquitto.
+    pub emqx_topics: bool,
+    /// Ignore the user name and password of a client whose certificate identifies it, as Mosquitto does with
+    /// `use_identity_as_username`. Default false: they must be valid too.
+    pub certificate_decides: bool,
     /// Maximum age of the messages in a container that MQTT creates, unless a rule in `keep` sets another. 0 means no
     /// limit. Default 0.
     pub age_days_max: u32,
@@ -68,6 +85,10 @@ pub struct RetentionRule {
     pub instances_max: Option<u32>,
     /// Maximum age of a message. 0 means no limit. Default: `mqtt.age_days_max`.
     pub age_days_max: Option<u32>,
+    /// Maximum age of a message, instead of `age_days_max`.
+    pub age_seconds_max: Option<u32>,
+    /// Maximum size of the messages per topic; at least `mqtt.packet_bytes_max`. Default: the limit of the cluster's policy.
+    pub bytes_max: Option<u64>,
     /// Whether queries for readings include the messages. Default true.
     pub readings: Option<bool>,
 }
@@ -82,7 +103,7 @@ pub struct TopicSpace {
     /// first space that lists it. Default: only the root.
     #[serde(default)]
     pub members: Vec<String>,
-    /// File in the syntax of Mosquitto's `acl_file`, which is read at startup. Default: members may use all topics.
+    /// File in the syntax of Mosquitto's `acl_file`, which is reloaded when it changes. Default: members may use all topics.
     pub acl_file: Option<PathBuf>,
     /// The text of an ACL, instead of `acl_file`. Default: none.
     pub acl: Option<String>,
@@ -113,6 +134,11 @@ impl Default for Mqtt {
             in_flight_max: const { NonZeroU16::new(100).expect("more than 0") },
             drop_overtaken: true,
             subscriptions_max: 1_000,
+            session_days_max: 7,
+            queue_messages_max: 0,
+            queue_bytes_max: 16 << 20,
+            emqx_topics: false,
+            certificate_decides: false,
             age_days_max: 0,
             ignored_topics: ignored_topics.map(str::to_owned).to_vec(),
             topics: Vec::new(),
@@ -142,6 +168,20 @@ impl Mqtt {
         }
     }
 
+    /// Returns how long a session can be offline.
+    pub(crate) fn session_expiry_max(&self) -> Duration {
+        Duration::from_hours(24 * u64::from(self.session_days_max))
+    }
+
+    /// Returns the limits of the queue of each topic; `None` if topics have none.
+    pub(crate) fn queue_limits(&self) -> Option<v1::MqttQueueLimits> {
+        (self.queue_messages_max > 0).then(|| v1::MqttQueueLimits {
+            messages_max: self.queue_messages_max.into(),
+            bytes_max: self.queue_bytes_max,
+            age_seconds_max: self.session_expiry_max().as_secs(),
+        })
+    }
+
     /// Returns the rules for topics, and reads the ACL files.
     pub(crate) fn topics(&self) -> Result<Topics, ConfigError> {
         Topics::new(self)
@@ -164,6 +204,16 @@ impl Mqtt {
         }
         if self.packet_bytes_max < PACKET_BYTES_MIN {
             return wrong("mqtt.packet_bytes_max", "must be at least 1024");
+        }
+        if !(1..=SESSION_DAYS_MAX).contains(&self.session_days_max) {
+            return wrong("mqtt.session_days_max", "must be from 1 to 3000");
+        }
+        // A limit on the history must not reject a message.
+        if self.keep.iter().filter_map(|rule| rule.bytes_max).any(|max| max < self.packet_bytes_max as u64) {
+            return wrong("mqtt.keep.bytes_max", "must be at least mqtt.packet_bytes_max");
+        }
+        if self.keep.iter().any(|rule| rule.age_days_max.is_some() && rule.age_seconds_max.is_some()) {
+            return wrong("mqtt.keep.age_seconds_max", "set either this or age_days_max, not both");
         }
         if self.packet_bytes_max >= config.limits.bodies_bytes_max {
             return wrong("mqtt.packet_bytes_max", "must be less than limits.bodies_bytes_max");

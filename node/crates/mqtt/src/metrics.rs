@@ -2,7 +2,7 @@
 //! to the client, so the list is the only record of it.
 
 use banyan_edge_core::metrics::{ProtocolMetrics, Totals};
-use banyan_metrics::{Histogram, Page, counters};
+use banyan_metrics::{Counter, Histogram, Page, counters};
 use banyan_program::clock;
 use banyan_proto::v1::{EdgeReport, MqttRefusal};
 use parking_lot::Mutex;
@@ -21,7 +21,11 @@ pub(crate) struct MqttMetrics {
     pub(crate) deliveries: MqttDeliveryCounters,
     /// Time from the arrival of a message to its acknowledgement.
     pub(crate) times: Histogram,
+    pub(crate) without_readings: Counter,
+    pub(crate) queue_overflows: Counter,
     pub(crate) refusals: MqttRefusals,
+    /// The roots of the spaces, for `banyan ctl device delete`.
+    pub(crate) spaces: Vec<String>,
 }
 
 counters! {
@@ -70,6 +74,16 @@ impl ProtocolMetrics for MqttMetrics {
             "result",
             self.deliveries.all(),
         )?;
+        page.counter(
+            "edge_mqtt_messages_without_readings",
+            "MQTT messages that were stored without their readings, because they have too many.",
+            self.without_readings.get(),
+        )?;
+        page.counter(
+            "edge_mqtt_queue_overflows",
+            "Times that an MQTT subscriber has missed messages of a topic whose queue was full.",
+            self.queue_overflows.get(),
+        )?;
         page.histogram(
             "edge_mqtt_message_seconds",
             "Time from the arrival of an MQTT message to its acknowledgement.",
@@ -86,6 +100,7 @@ impl ProtocolMetrics for MqttMetrics {
 
     fn add_to_report(&self, report: &mut EdgeReport) {
         report.mqtt_refusals = self.refusals.list();
+        report.mqtt_spaces.clone_from(&self.spaces);
     }
 }
 
@@ -95,7 +110,10 @@ impl Default for MqttMetrics {
             messages: MessageCounters::default(),
             deliveries: MqttDeliveryCounters::default(),
             times: Histogram::of_times(),
+            without_readings: Counter::default(),
+            queue_overflows: Counter::default(),
             refusals: MqttRefusals::default(),
+            spaces: Vec::new(),
         }
     }
 }

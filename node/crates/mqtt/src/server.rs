@@ -67,6 +67,9 @@ struct Service {
     subscriptions_max: usize,
     /// The setting `mqtt.drop_overtaken`.
     drops_overtaken: bool,
+    /// The setting `mqtt.certificate_decides`.
+    certificate_decides: bool,
+    session_expiry_max: Duration,
     /// The setting `mqtt.listen`.
     plain_address: Option<SocketAddr>,
     guard: Arc<Guard>,
@@ -89,6 +92,7 @@ struct Cluster {
     topics: Topics,
     /// The defaults for the resources that clients create.
     creation: v1::MqttCreation,
+    queue: Option<v1::MqttQueueLimits>,
     batcher: Arc<Batcher>,
     feeds: Arc<Feeds>,
     guard: Arc<Guard>,
@@ -109,7 +113,10 @@ impl MqttListeners {
     pub fn bind(settings: &Mqtt, metrics: &Metrics) -> Result<MqttListeners, StartError> {
         Ok(MqttListeners {
             settings: settings.clone(),
-            metrics: metrics.register(MqttMetrics::default()),
+            metrics: metrics.register(MqttMetrics {
+                spaces: settings.spaces.iter().map(|space| space.root.clone()).collect(),
+                ..MqttMetrics::default()
+            }),
             plain: Port::bind("mqtt.listen", settings.listen)?,
             tls: Port::bind("mqtt.listen_tls", settings.listen_tls)?,
             topics: settings.topics()?,
@@ -133,6 +140,8 @@ impl Inbound for MqttListeners {
             login_timeout: millis(config.limits.header_timeout_ms),
             subscriptions_max: self.settings.subscriptions_max,
             drops_overtaken: self.settings.drop_overtaken,
+            certificate_decides: self.settings.certificate_decides,
+            session_expiry_max: self.settings.session_expiry_max(),
             plain_address: self.settings.listen,
             guard: Arc::clone(&edge.guard),
             clients: Arc::new(Clients::new(Arc::clone(&self.metrics))),
@@ -166,6 +175,7 @@ impl Inbound for MqttListeners {
                 acceptor.serve(port.into_listener(), stop.cancelled(), || {}, serve).await;
             });
         }
+        tokio::spawn(stop.clone().run_until_cancelled_owned(self.topics.clone().follow_acls()));
         self.service = Some(service);
         Ok(())
     }
@@ -183,6 +193,7 @@ impl Inbound for MqttListeners {
                 is_dia: edge.point == ReferencePoint::Dia,
                 ..v1::MqttCreation::default()
             },
+            queue: self.settings.queue_limits(),
             batcher: Arc::new(Batcher::new(edge.client.clone(), Arc::clone(&self.metrics))),
             feeds: Feeds::start(edge.client.clone()),
             guard: Arc::clone(&edge.guard),

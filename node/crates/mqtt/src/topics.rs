@@ -5,6 +5,7 @@
 //! level higher, with the application's name.
 
 mod acl;
+mod current_acl;
 mod escape;
 mod filter;
 mod levels;
@@ -25,6 +26,8 @@ use crate::{
 use acl::{Access, Permissions};
 use banyan_edge_core::config::{ConfigError, TopicRulesError};
 use banyan_model::{Entity, Path, Scl};
+use banyan_registry::documents::{DESIRED, REPORTED};
+use current_acl::{ClientAcl, SpaceAcl};
 use levels::first_level;
 use namespace::{Namespace, Scope};
 use rename::Renames;
@@ -39,6 +42,10 @@ const SYSTEM: &str = "$SYS";
 const APPLICATIONS: &str = "$apps";
 /// The first level of a shared subscription.
 const SHARED: &str = "$share";
+/// The first level of a shared subscription in the short form of EMQX.
+const QUEUE: &str = "$queue";
+/// The first levels of the other features of EMQX.
+const EMQX_LEVELS: [&str; 7] = [QUEUE, "$q", "$delayed", "$exclusive", "$events", "$file", "$file-async"];
 /// The first level of the topics under which the server republishes Sparkplug birth messages.
 const SPARKPLUG: &str = "$sparkplug";
 /// The system topics that every client may read. The others reveal the activity of other customers.
@@ -53,12 +60,27 @@ struct Rules {
     renames: Renames,
     retention: RetentionRules,
     spaces: Spaces,
+    /// The setting `mqtt.emqx_topics`.
+    has_emqx_topics: bool,
+}
+
+impl Rules {
+    /// Rejects a topic or a filter for which a client of EMQX expects a feature.
+    fn check_supported(&self, text: &str) -> Result<(), &'static str> {
+        let is_statistic = || text.split('/').take(2).eq([SYSTEM, "brokers"]);
+        if self.has_emqx_topics && (EMQX_LEVELS.contains(&first_level(text)) || is_statistic()) {
+            return Err("this feature of EMQX is not supported (mqtt.emqx_topics)");
+        }
+        Ok(())
+    }
 }
 
 /// The topics of one connection.
 #[derive(Clone, Debug)]
 pub struct ClientTopics {
     namespace: Arc<Namespace>,
+    /// In a space, the client's own topics, of which it uses only those of the registry.
+    own: Option<Arc<Namespace>>,
     session: Path,
     /// The entity that creates the session's container, if that is not the owner.
     session_creator: Option<Entity>,
@@ -67,7 +89,7 @@ pub struct ClientTopics {
     /// A hash of the name of such a member, or else 0.
     member: u64,
     /// `None` if no ACL applies.
-    permissions: Option<Box<Permissions>>,
+    acl: Option<Box<ClientAcl>>,
 }
 
 /// The container in which a message is stored.
@@ -93,6 +115,7 @@ impl Topics {
             renames: Renames::new(&settings.topics)?,
             retention: RetentionRules::new(settings)?,
             spaces: Spaces::new(&settings.spaces)?,
+            has_emqx_topics: settings.emqx_topics,
         })))
     }
 
@@ -104,6 +127,17 @@ impl Topics {
         Ok(Topics(Arc::new(Rules { renames: Renames::new(renamed)?, ..Rules::default() })))
     }
 
+    /// Reloads the ACL files whenever they change, until the future is dropped.
+    pub(crate) async fn follow_acls(self) {
+        futures_util::future::join_all(self.0.spaces.acls().map(SpaceAcl::follow)).await;
+    }
+
+    /// Returns true if the resource at a path is a member of a space, but not its root.
+    pub(crate) fn is_confined(&self, path: &Path) -> bool {
+        matches!(path.segments(), [collection, name] if collection == "applications"
+            && self.0.spaces.of(name).is_some_and(|space| space.root != *name))
+    }
+
     /// Returns the topics of a connection. `user` is the user name, if authentication has verified it.
     pub fn for_client(
         &self,
@@ -112,6 +146,18 @@ impl Topics {
         user: Option<&str>,
         client_id: &str,
     ) -> ClientTopics {
+        self.for_device(scl, (entity, 0), user, client_id)
+    }
+
+    /// Like [`Topics::for_client`], for an entity with its incarnation in the registry.
+    pub(crate) fn for_device(
+        &self,
+        scl: &Scl,
+        (entity, incarnation): (&Entity, i64),
+        user: Option<&str>,
+        client_id: &str,
+    ) -> ClientTopics {
+        let subtree = |collection, name: &str| Scope::Subtree { collection, name: name.to_owned() };
         let path = scl.local_path(&entity.0);
         let segments: Option<Vec<&str>> =
             path.as_ref().map(|path| path.segments().iter().map(String::as_str).collect());
@@ -122,18 +168,18 @@ impl Topics {
         {
             let root = Path::from_segments(vec!["applications".to_owned(), space.root.clone()]);
             let is_confined = *name != space.root;
-            let acl = space.acl.as_ref();
+            let guest = is_confined.then(|| session::member(name, incarnation));
             return ClientTopics {
                 namespace: namespace(Entity(scl.address(&root)), Scope::Space(Arc::clone(space))),
-                session: session::container(&root, is_confined.then_some(name), client_id),
+                own: Some(namespace(entity.clone(), subtree("applications", name))),
+                session: session::container(&root, guest.as_deref(), client_id),
                 session_creator: None,
                 is_confined,
                 member: if is_confined { xxh3_64(name.as_bytes()).max(1) } else { 0 },
-                permissions: acl.map(|acl| Box::new(acl.permissions(user.unwrap_or(name), client_id))),
+                acl: space.acl.as_ref().map(|acl| acl.for_client(user.unwrap_or(name), client_id)),
             };
         }
 
-        let subtree = |collection, name: &str| Scope::Subtree { collection, name: name.to_owned() };
         let (scope, home) = match segments.as_deref() {
             Some([]) => (Scope::Operator, path.as_ref()),
             Some(["applications", name]) => (subtree("applications", name), path.as_ref()),
@@ -150,7 +196,8 @@ impl Topics {
             session_creator: home.is_none().then(|| Entity(scl.base.clone())),
             is_confined: false,
             member: 0,
-            permissions: None,
+            own: None,
+            acl: None,
         }
     }
 }
@@ -222,7 +269,8 @@ impl ClientTopics {
             APPLICATIONS if self.is_confined => return Err(outside_space()),
             _ => {}
         }
-        self.namespace.destination(topic).map(Some).map_err(invalid_topic)
+        self.namespace.rules.check_supported(topic).map_err(invalid_topic)?;
+        self.namespace_of(topic).destination(topic).map(Some).map_err(invalid_topic)
     }
 
     /// Parses the filter of a subscription.
@@ -231,10 +279,17 @@ impl ClientTopics {
     /// The filter is invalid, or the client may read none of its topics. A shared subscription requires all of them.
     pub fn filter(&self, text: &str) -> Result<Filter, MessageRefusal> {
         let invalid = |why| MessageRefusal::new(RefusalCause::Topic, format!("topic filter: {why}"));
-        let filter = Filter::new(&self.namespace, text).map_err(invalid)?;
+        let filter = Filter::new(self.namespace_of(text), text).map_err(invalid)?;
+        if self.own.is_some() && is_registry_topic(filter.levels().as_str()) {
+            return if filter.share().is_none() {
+                Ok(filter)
+            } else {
+                Err(invalid("the topics of the registry cannot be shared"))
+            };
+        }
         let levels = filter.levels();
         let denied = |why| Err(MessageRefusal::new(RefusalCause::Right, why));
-        match (first_level(levels.as_str()), &self.permissions) {
+        match (first_level(levels.as_str()), self.permissions()) {
             (APPLICATIONS, _) if self.is_confined => Err(outside_space()),
             // Explorer tools subscribe to `$SYS/#` and hang if that is rejected.
             (SYSTEM, _) | (_, None) => Ok(filter),
@@ -256,12 +311,47 @@ impl ClientTopics {
         }
         matches!(self.namespace.scope, Scope::Operator)
             || PUBLIC_SYSTEM_TOPICS.contains(&topic)
-            || self.permissions.as_ref().is_some_and(|permissions| permissions.allows(Access::Read, topic))
+            || self.permissions().is_some_and(|permissions| permissions.allows(Access::Read, topic))
     }
 
     fn is_allowed(&self, access: Access, topic: &str) -> bool {
-        self.permissions.as_ref().is_none_or(|permissions| permissions.allows(access, topic))
+        self.permissions()
+            .is_none_or(|permissions| is_registry_topic(topic) || permissions.allows(access, topic))
     }
+
+    fn permissions(&self) -> Option<&Permissions> {
+        self.acl.as_ref().map(|acl| &acl.permissions)
+    }
+
+    fn namespace_of(&self, topic: &str) -> &Arc<Namespace> {
+        self.own.as_ref().filter(|_| is_registry_topic(topic)).unwrap_or(&self.namespace)
+    }
+
+    /// Returns true if a filter may be that of a shared subscription.
+    pub(crate) fn may_be_shared(&self, filter: &str) -> bool {
+        first_level(filter) == SHARED || self.namespace.rules.has_emqx_topics && first_level(filter) == QUEUE
+    }
+
+    /// Applies a new version of the ACL file. Returns false if there is none.
+    pub(crate) fn refresh_acl(&mut self) -> bool {
+        self.acl.as_mut().is_some_and(|acl| acl.refresh())
+    }
+
+    /// Remembers the topic of the client's will, for [`ClientTopics::allows_will`].
+    pub(crate) fn set_will(&mut self, topic: &str) {
+        self.acl.iter_mut().for_each(|acl| acl.will_topic = Some(topic.into()));
+    }
+
+    /// Returns false if the ACL no longer allows the client's will.
+    pub(crate) fn allows_will(&self) -> bool {
+        let topic = self.acl.as_ref().and_then(|acl| acl.will_topic.as_deref());
+        topic.is_none_or(|topic| self.is_allowed(Access::Write, topic))
+    }
+}
+
+/// Returns true for the topics on which a device exchanges values with the registry. They are its own even in a space.
+fn is_registry_topic(topic: &str) -> bool {
+    matches!(topic, DESIRED | REPORTED)
 }
 
 fn check_topic(topic: &str) -> Result<(), MessageRefusal> {

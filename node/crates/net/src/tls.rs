@@ -10,12 +10,13 @@ pub(crate) mod openssl_context;
 mod reloading;
 mod revocation;
 mod unverified;
+mod version_1;
 
 pub use certificate_channel::{CertificateChannel, Owners};
 pub use certificates::Certificates;
 pub use dtls_files::{DtlsCertificates, DtlsFiles};
-pub use old_suites::OldSuites;
-pub use reloading::ReloadingTls;
+pub use old_suites::{OldSuites, old_suites_server};
+pub use reloading::{ReloadingTls, reloading_server};
 pub use unverified::unverified;
 
 pub use rustls::{ClientConfig, ServerConfig, pki_types::CertificateDer};
@@ -99,20 +100,26 @@ pub enum TlsError {
 /// Returns the server configuration for HTTP and MQTT (ALPN h2, http/1.1 and mqtt). With `clients`, a client must
 /// present a certificate, and its permissions depend on its identity.
 pub fn server(files: &KeyFiles, clients: Option<&ClientFiles>) -> Result<Arc<ServerConfig>, TlsError> {
-    server_for(files, clients, ClientAuth::Required)
+    server_for(files, clients, ClientPolicy::default())
 }
 
-/// Whether a listener that verifies client certificates accepts a client without one.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum ClientAuth {
-    Required,
-    Optional,
+/// The options of a listener that verifies client certificates.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct ClientPolicy {
+    /// Clients without a certificate are accepted.
+    pub is_optional: bool,
+    /// A client's own certificate may be X.509 version 1.
+    pub accepts_version_1: bool,
+}
+
+impl ClientPolicy {
+    const OPTIONAL: ClientPolicy = ClientPolicy { is_optional: true, accepts_version_1: false };
 }
 
 fn server_for(
     files: &KeyFiles,
     clients: Option<&ClientFiles>,
-    auth: ClientAuth,
+    auth: ClientPolicy,
 ) -> Result<Arc<ServerConfig>, TlsError> {
     let builder = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
@@ -167,14 +174,25 @@ pub fn has_nothing_in_common(failure: &io::Error) -> bool {
     reasons.any(|error| matches!(error.reason(), Some("no shared cipher" | "unsupported protocol")))
 }
 
+/// Returns the reason if a handshake failed because the client's certificate was rejected.
+pub fn certificate_rejection(failure: &io::Error) -> Option<String> {
+    match failure.get_ref()?.downcast_ref()? {
+        rustls::Error::InvalidCertificate(rustls::CertificateError::Other(cause)) => Some(cause.to_string()),
+        rejection @ rustls::Error::InvalidCertificate(_) => Some(rejection.to_string()),
+        _ => None,
+    }
+}
+
 /// Returns the verifier for client certificates.
-fn verifier(files: &ClientFiles, auth: ClientAuth) -> Result<Arc<dyn ClientCertVerifier>, TlsError> {
+fn verifier(files: &ClientFiles, auth: ClientPolicy) -> Result<Arc<dyn ClientCertVerifier>, TlsError> {
     let roots = Arc::new(roots(&files.roots)?);
     let revoked = files.revoked.as_deref().map(revocation_lists).transpose()?;
     let builder =
         WebPkiClientVerifier::builder_with_provider(roots, provider()).with_crls(revoked.unwrap_or_default());
-    let builder = if auth == ClientAuth::Optional { builder.allow_unauthenticated() } else { builder };
-    builder.build().map_err(|source| TlsError::Verifier { roots: files.roots.clone(), source })
+    let builder = if auth.is_optional { builder.allow_unauthenticated() } else { builder };
+    let usual =
+        builder.build().map_err(|source| TlsError::Verifier { roots: files.roots.clone(), source })?;
+    Ok(Arc::new(version_1::Verifier::new(usual, auth.accepts_version_1.then_some(files))?))
 }
 
 /// Returns the crypto provider; named explicitly, so that no process-wide default has to be installed.

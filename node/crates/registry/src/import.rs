@@ -1,7 +1,9 @@
-//! Device files: tables as factories and spreadsheets save them, and the credentials file of an edge.
+//! Device files: tables as factories and spreadsheets save them, the credentials file of an edge, and the logins of other
+//! brokers.
 //!
 //! A fault in one line rejects only that line. No message quotes a cell that could be a secret.
 
+mod brokers;
 mod columns;
 mod credentials;
 mod table;
@@ -9,7 +11,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-use crate::{Protocol, device, secrets, values};
+use crate::{Protocol, device, password_hash::Scheme, secrets, values};
 use banyan_codec::internal::{EncodedText, Evidence};
 use banyan_model::Scl;
 use banyan_proto::v1::{self, DeviceValue};
@@ -34,6 +36,8 @@ pub struct Options {
     pub columns: Vec<DeviceValue>,
     /// The text encoding of a file without a byte order mark.
     pub encoding: Option<&'static Encoding>,
+    /// The scheme of the password hashes that do not name their own.
+    pub hash: Option<Scheme>,
 }
 
 /// Parses the value of [`Options::encoding`].
@@ -101,6 +105,8 @@ pub struct Summary {
     pub unchanged: u64,
     /// The lines that were not imported, in order.
     pub rejected: Vec<RejectedLine>,
+    /// The new devices whose application or scl already existed. They have taken over its data.
+    pub existing: Vec<String>,
     /// How the file was understood, and what needs attention.
     pub notes: Vec<String>,
 }
@@ -109,9 +115,9 @@ impl Summary {
     /// Returns the outcome as `banyan ctl` and the HTTP API show it.
     pub fn to_json(&self) -> serde_json::Value {
         let line = |RejectedLine { line, name, reason }: &RejectedLine| json!({ "line": line, "name": name, "reason": reason });
-        let Summary { added, changed, unchanged, notes, .. } = self;
+        let Summary { added, changed, unchanged, existing, notes, .. } = self;
         let rejected: Vec<_> = self.rejected.iter().map(line).collect();
-        json!({ "added": added, "changed": changed, "unchanged": unchanged, "rejected": rejected, "notes": notes })
+        json!({ "added": added, "changed": changed, "unchanged": unchanged, "rejected": rejected, "existing": existing, "notes": notes })
     }
 }
 
@@ -124,6 +130,11 @@ impl NewDevice {
     /// Returns true if the device has nothing to authenticate with.
     pub fn lacks_credentials(&self) -> bool {
         self.secret.is_none() && self.logins.certificate.is_empty() && self.logins.token.is_empty()
+    }
+
+    /// Returns true if the device's secret is the hash of a password.
+    pub fn has_hash(&self) -> bool {
+        self.secret.as_ref().is_some_and(|secret| !secret.hash.is_empty())
     }
 
     /// Returns the operation that stores the device.
@@ -153,6 +164,11 @@ impl NewDevice {
         device::check_name(&self.name)?;
         device::check_login("user", &self.logins.user)?;
         device::check_login("certificate", &self.logins.certificate)?;
+        if self.has_hash() && self.protocol.is_some_and(Protocol::uses_key) {
+            return Err(
+                "DTLS needs the key itself, so a password hash cannot be used with this protocol".to_owned()
+            );
+        }
         for label in &options.labels {
             let label = values::label(label.clone())?;
             if values::get(&self.labels, &label.key).is_none() {
@@ -174,9 +190,21 @@ pub fn read(bytes: &[u8], options: &Options, scl: &Scl) -> Result<DeviceFile, St
     let mut file = DeviceFile::default();
     let outcome = if credentials::is_credentials_file(&text) {
         credentials::read(&text, options, scl, &mut file)
+    } else if brokers::is_password_file(&text) {
+        brokers::read_password_file(&text, options, &mut file);
+        Ok(())
+    } else if brokers::is_user_list(&text) {
+        brokers::read_user_list(&text, options, &mut file)
     } else {
         table::read(&text, options, &mut file)
     };
+    let is_superuser = |device: &NewDevice| {
+        matches!(values::get(&device.labels, brokers::SUPERUSER), Some("true" | "TRUE" | "1"))
+    };
+    if file.devices.iter().any(is_superuser) {
+        let note = "is_superuser is only a label; give these users their topics in the ACL of their space";
+        file.notes.push(note.to_owned());
+    }
     // Titles and ignored columns are not stored, so their encoding does not matter.
     let is_certain =
         |one: &DeviceValue| one.key.is_ascii() && one.value.is_ascii() || common_labels.contains(one);
@@ -264,45 +292,50 @@ impl DeviceFile {
     /// Drops lines that repeat an earlier one. Lines that contradict each other are all rejected, because nothing tells
     /// which is right.
     fn reject_duplicates(&mut self) {
-        let mut conflicts: BTreeMap<u64, String> = BTreeMap::new();
+        // The devices are identified by their indexes, because a line of a JSON file can have several.
+        let mut conflicts: BTreeMap<usize, String> = BTreeMap::new();
         let mut repeated = HashSet::new();
-        let mut names: HashMap<&str, &NewDevice> = HashMap::with_capacity(self.devices.len());
-        let mut logins: HashMap<(v1::LoginKind, &str), &NewDevice> = HashMap::new();
-        let mut conflict = |one: &NewDevice, other: &NewDevice, what: &str| {
-            for (line, other) in [(one.line, other.line), (other.line, one.line)] {
+        let mut names: HashMap<&str, usize> = HashMap::with_capacity(self.devices.len());
+        let mut logins: HashMap<(v1::LoginKind, &str), usize> = HashMap::new();
+        let devices = &self.devices;
+        let mut conflict = |one: usize, other: usize, what: &str| {
+            for (index, other) in [(one, devices[other].line), (other, devices[one].line)] {
                 conflicts
-                    .entry(line)
+                    .entry(index)
                     .or_insert_with(|| format!("line {other} has the same {what}; keep one of them"));
             }
         };
-        for device in &self.devices {
-            let first = *names.entry(&device.name).or_insert(device);
-            if first.line != device.line {
-                if *first == (NewDevice { line: first.line, ..device.clone() }) {
-                    repeated.insert(device.line);
+        for (index, device) in devices.iter().enumerate() {
+            let first = *names.entry(&device.name).or_insert(index);
+            if first != index {
+                if devices[first] == (NewDevice { line: devices[first].line, ..device.clone() }) {
+                    repeated.insert(index);
                 } else {
-                    conflict(first, device, "name with other values");
+                    conflict(first, index, "name with other values");
                 }
                 continue;
             }
             for login in device::logins(&device.name, Some(&device.logins)) {
-                let first = *logins.entry(login).or_insert(device);
-                if first.line != device.line {
-                    conflict(first, device, "user, certificate or token");
+                let first = *logins.entry(login).or_insert(index);
+                if first != index {
+                    conflict(first, index, "user, certificate or token");
                 }
             }
         }
-        for ((kind, login), device) in logins {
-            if let Some(named) =
-                names.get(login).filter(|named| kind == v1::LoginKind::User && named.secret.is_some())
+        for ((kind, login), index) in logins {
+            if let Some(named) = names
+                .get(login)
+                .filter(|named| kind == v1::LoginKind::User && devices[**named].secret.is_some())
             {
-                conflict(named, device, "text as its name or user");
+                conflict(*named, index, "text as its name or user");
             }
         }
         if !repeated.is_empty() {
             self.notes.push(format!("skipped lines that repeat an earlier one: {}", repeated.len()));
         }
-        self.devices.retain(|device| !repeated.contains(&device.line));
-        self.reject(|device| conflicts.remove(&device.line));
+        let mut kept = (0..).filter(|index| !repeated.contains(index));
+        let mut indexes = 0..;
+        self.devices.retain(|_| indexes.next().is_some_and(|index| !repeated.contains(&index)));
+        self.reject(|_| conflicts.remove(&kept.next()?));
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! - [`device`]: a device's name, protocol and address
 //! - [`values`]: labels, facts and desired values
-//! - [`secrets`]: passwords and keys
+//! - [`secrets`]: passwords and keys; [`password_hash`] has the hashes of other brokers
 //! - [`Selector`]: the conditions of `--where`
 //! - [`presets`]: the desired values of a device; [`documents`] has their form for MQTT, and [`profile`] the settings for LwM2M
 //! - [`records`]: the stored tables; [`apply`] changes them, and [`search`] and [`audit`] read them
@@ -17,6 +17,7 @@ pub mod audit;
 pub mod device;
 pub mod documents;
 pub mod import;
+pub mod password_hash;
 pub mod presets;
 pub mod profile;
 pub mod records;

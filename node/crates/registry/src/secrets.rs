@@ -1,6 +1,9 @@
 //! A device's password and pre-shared key.
 
-use crate::device;
+use crate::{
+    device,
+    password_hash::{PasswordHash, Scheme},
+};
 use aws_lc_rs::{digest, rand};
 use banyan_proto::v1::{self, DeviceSecret};
 use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
@@ -19,7 +22,7 @@ const TOKEN_CHARACTERS_MIN: usize = 16;
 pub fn generate() -> Result<DeviceSecret, String> {
     let mut key = vec![0; GENERATED_BYTES];
     rand::fill(&mut key).map_err(|_| "failed to generate random numbers")?;
-    Ok(DeviceSecret { password: HEXLOWER.encode(&key), key: key.into() })
+    Ok(DeviceSecret { password: HEXLOWER.encode(&key), key: key.into(), hash: String::new() })
 }
 
 /// Returns the secret with a password, a key in hexadecimal, or both. One alone serves as the other, too. Returns `None`
@@ -39,7 +42,31 @@ pub fn parse(password: &str, key_hex: &str) -> Result<Option<DeviceSecret>, Stri
         _ => key(key_hex)?,
     };
     let password = if password.is_empty() { HEXLOWER.encode(&key) } else { password.to_owned() };
-    Ok(Some(DeviceSecret { password, key: key.into() }))
+    Ok(Some(DeviceSecret { password, key: key.into(), hash: String::new() }))
+}
+
+/// Like [`parse`], for a line of a file, which may instead have the hash of the password, in either place. `scheme`
+/// applies to a hash that does not name its own.
+pub(crate) fn parse_imported(
+    (password, key_hex): (&str, &str),
+    (hash, salt, scheme): (&str, &str, Option<Scheme>),
+) -> Result<Option<DeviceSecret>, String> {
+    // With a scheme, a column of passwords holds hashes, as in the export of EMQX 4.
+    let is_hash = PasswordHash::is_hash(password) || scheme.is_some();
+    let hash = match (password, hash) {
+        (_, "") if !is_hash || password.is_empty() => return parse(password, key_hex),
+        (hash, "") | ("", hash) if key_hex.is_empty() => hash,
+        _ => return Err("a device with a password hash cannot also have a password or a key".to_owned()),
+    };
+    let hash = match scheme {
+        _ if PasswordHash::is_hash(hash) => hash.to_owned(),
+        Some(scheme) => scheme.stored_form(hash, salt)?,
+        None => {
+            return Err("the hash does not name its algorithm; pass the broker's settings, as in --hash sha256:suffix".to_owned());
+        }
+    };
+    PasswordHash::parse(&hash)?;
+    Ok(Some(DeviceSecret { hash, ..DeviceSecret::default() }))
 }
 
 /// Returns the user that has a PSK identity: the identity itself if it is a valid user name, and otherwise `hex:` followed

@@ -1,8 +1,9 @@
-//! The groups of shared subscriptions (MQTT 5, 4.8.2). A group is a position, and exists while it has a member.
+//! The groups of shared subscriptions (MQTT 5, 4.8.2). A group is a position with the unacknowledged messages before
+//! it, and exists while it has a member.
 
 use super::{Applied, Context, result, subscriptions};
 use crate::{
-    Position,
+    Position, address,
     records::{self, GROUP, MEMBER},
 };
 use banyan_model::{
@@ -10,7 +11,7 @@ use banyan_model::{
     key::{Key, Range},
 };
 use banyan_proto::v1::{self, BrokerStatus};
-use std::ops::ControlFlow;
+use std::{collections::BTreeSet, ops::ControlFlow};
 
 fn group_key(sessions: &Path, name: &str) -> Key {
     Key::broker(sessions, &records::suffix(GROUP, &records::digest(name)))
@@ -42,6 +43,7 @@ impl<V: TreeView> Context<'_, V> {
                 let group = v1::MqttGroupRecord {
                     number: self.tree.next_order(),
                     position: subscription.since.clone(),
+                    unacknowledged: Vec::new(),
                 };
                 self.tree.put(key, records::encode(&group));
                 group.number
@@ -90,9 +92,25 @@ impl<V: TreeView> Context<'_, V> {
             return Ok(result(BrokerStatus::Done));
         };
         let mut position = Position::from(group.position.as_ref());
-        position.raise(&progress.position.as_ref().into());
+        let reported = Position::from(progress.position.as_ref());
+        // A report says nothing about the messages after its position, and may be older than the stored one.
+        let is_after = |message: &v1::InstanceRef, position: &Position| {
+            address::slot(&message.address).is_some_and(|slot| message.order > position.at(slot))
+        };
+        let open: BTreeSet<_> =
+            progress.unacknowledged.iter().map(|one| (&one.address, one.sequence)).collect();
+        group
+            .unacknowledged
+            .retain(|one| is_after(one, &reported) || open.contains(&(&one.address, one.sequence)));
+        let new = progress
+            .unacknowledged
+            .iter()
+            .filter(|one| is_after(one, &position) && !is_after(one, &reported));
+        group.unacknowledged.extend(new.cloned());
+        position.raise(&reported);
         group.position = Some((&position).into());
         self.tree.put(key, records::encode(&group));
-        Ok(v1::BrokerResult { position: group.position, ..result(BrokerStatus::Done) })
+        let v1::MqttGroupRecord { position, unacknowledged, .. } = group;
+        Ok(v1::BrokerResult { position, unacknowledged, ..result(BrokerStatus::Done) })
     }
 }

@@ -14,14 +14,16 @@ use bytes::Bytes;
 
 /// How long a fence lasts. An edge closes a connection long before, if it cannot confirm that it is still current.
 pub(super) const FENCE_SECONDS: u64 = 15 * 60;
-/// How long unreleased packet IDs are kept: longer than a session can be offline.
-const PACKET_ID_SECONDS: u64 = 8 * 24 * 60 * 60;
+/// How long unreleased packet IDs are kept at least. They outlast the time for which their session can be offline by a day.
+const PACKET_ID_SECONDS: u64 = 8 * DAY_SECONDS;
+const DAY_SECONDS: u64 = 24 * 60 * 60;
 
 /// The record of a client in this subtree.
 struct Writer {
     suffix: Bytes,
     record: v1::MqttWriterRecord,
     is_changed: bool,
+    packet_id_seconds: u64,
 }
 
 impl<V: TreeView> Context<'_, V> {
@@ -49,7 +51,12 @@ impl<V: TreeView> Context<'_, V> {
         message.annotations = Annotations::new(Some(publish.envelope), publish.readings_type);
         message.names = publish.names.map(Into::into).unwrap_or_default();
         match self.tree.append(container, message)? {
-            Ok(sequence) => self.hints.stored.push((container.clone(), sequence)),
+            Ok(sequence) => {
+                self.hints.stored.push((container.clone(), sequence));
+                if let Some(limits) = publish.queue {
+                    self.enqueue(container, sequence, limits)?;
+                }
+            }
             Err(error) if error.status == StatusCode::NotModified => {}
             Err(refusal) => {
                 self.lacks_container |= publish.expects_container && refusal.status == StatusCode::NotFound;
@@ -96,17 +103,18 @@ impl<V: TreeView> Context<'_, V> {
             record.session = writer.session;
             record.packet_ids.clear();
         }
-        Ok(Some(Writer { suffix, record, is_changed }))
+        let packet_id_seconds = PACKET_ID_SECONDS.max(writer.offline_seconds_max.saturating_add(DAY_SECONDS));
+        Ok(Some(Writer { suffix, record, is_changed, packet_id_seconds }))
     }
 
     fn store_writer(&mut self, writer: Option<Writer>) {
-        let Some(Writer { suffix, mut record, is_changed: true }) = writer else { return };
+        let Some(Writer { suffix, mut record, is_changed: true, packet_id_seconds }) = writer else { return };
         let subtree = self.subtree.clone();
         let before = (record.expires_at_ms > 0).then_some(record.expires_at_ms);
         let after = if record.packet_ids.is_empty() {
             (record.fence_until_ms > self.now()).then_some(record.fence_until_ms)
         } else {
-            Some(self.after(PACKET_ID_SECONDS))
+            Some(self.after(packet_id_seconds))
         };
         self.reschedule(&subtree, &suffix, before, after);
         let key = Key::broker(&subtree, &suffix);

@@ -1,6 +1,7 @@
 //! Reads the messages of several containers in the order in which they were stored.
 
 use super::{Query, Source};
+use crate::queue;
 use banyan_model::{Scl, TreeView, envelope, record::Instance, tree::Tree};
 use std::{cmp::Reverse, collections::BinaryHeap};
 
@@ -53,7 +54,10 @@ impl Merge {
                 envelope::retained(view, &source.container, source.end)?
             } else {
                 self.advance(&tree, query, &source)?;
-                tree.instance(&source.container, source.sequence)?
+                match tree.instance(&source.container, source.sequence)? {
+                    None => queue::message(view, &source.container, source.sequence)?,
+                    stored => stored,
+                }
             };
             // The instance may have been evicted or replaced since the search.
             if let Some(instance) = instance.filter(|instance| envelope::order(instance) == source.order) {
@@ -76,7 +80,11 @@ impl Merge {
             return Ok(());
         }
         let next = match tree.instance(container, sequence + 1)? {
-            None => tree.next_instance(container, sequence + 1, *end)?,
+            None => {
+                let stored = tree.next_instance(container, sequence + 1, *end)?;
+                let end = stored.as_ref().map_or(*end, |stored| stored.sequence);
+                queue::next(tree.view, container, sequence + 1, end)?.or(stored)
+            }
             next => next,
         };
         if let Some(next) = next.filter(|next| !query.is_too_new(envelope::order(next))) {

@@ -1,6 +1,7 @@
 //! Finds the first message that a container has for a search.
 
 use super::Query;
+use crate::queue;
 use banyan_model::{Path, TreeView, envelope, record::InstancesState, tree::Tree};
 
 /// A container with messages for a query.
@@ -15,6 +16,8 @@ pub struct Source {
     pub pattern: usize,
     /// The sequence number of the first instance that is newer than the search.
     pub(super) end: u64,
+    /// True if the queue has dropped a message that the query would have returned.
+    pub has_overflowed: bool,
 }
 
 impl Source {
@@ -33,14 +36,23 @@ pub(super) fn find<V: TreeView>(
     state: &InstancesState,
 ) -> Result<Option<Source>, V::Error> {
     let after = query.position(pattern, container);
+    let mut has_overflowed = false;
     let first = if query.is_retained {
         envelope::retained(tree.view, container, state.next)?
-    } else if state.count == 0 || query.precedes(state.last_modified_time, after) {
+    } else if query.precedes(state.last_modified_time, after) {
         None
     } else {
         let is_before = |instance: &_| envelope::order(instance) <= after;
-        let sequence = tree.first_instance_not(container, (state.oldest, state.next), is_before)?;
-        tree.instance(container, sequence)?
+        let oldest = if state.count == 0 { state.next } else { state.oldest };
+        let sequence = tree.first_instance_not(container, (oldest, state.next), is_before)?;
+        let mut queued = None;
+        if sequence == oldest
+            && let Some(record) = queue::record(tree.view, container)?
+        {
+            has_overflowed = record.overflow_order > after && record.overflow_sequence < oldest;
+            queued = queue::first_after(tree.view, container, (record.first, oldest), after)?;
+        }
+        if queued.is_some() || sequence == state.next { queued } else { tree.instance(container, sequence)? }
     };
     Ok(first.map(|first| Source {
         order: envelope::order(&first),
@@ -48,5 +60,6 @@ pub(super) fn find<V: TreeView>(
         container: container.clone(),
         pattern,
         end: state.next,
+        has_overflowed,
     }))
 }

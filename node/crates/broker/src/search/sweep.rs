@@ -5,7 +5,7 @@
 //! same way, and a new container changes only its own range.
 
 use super::{Query, Source, source};
-use crate::address;
+use crate::{address, queue};
 use banyan_model::{
     Path, Timestamp, TreeView,
     internal::{nested_containers, state_container},
@@ -34,7 +34,7 @@ pub enum Levels {
 pub struct RangeSummary {
     /// The range starts after this key.
     pub after: Vec<u8>,
-    /// The latest change of a container that has instances.
+    /// The latest change of a container that has instances or a queue.
     pub newest: Option<Timestamp>,
     /// Whether a container has a retained message; `None` if the scan did not check.
     pub has_retained: Option<bool>,
@@ -97,7 +97,8 @@ impl Sweep {
         let mut has_message = false;
         for (container, state) in containers {
             let found = source::find(tree, query, self.pattern, &container, &state)?;
-            newest = newest.max((state.count > 0).then_some(state.last_modified_time));
+            let has_messages = state.count > 0 || queue::record(tree.view, &container)?.is_some();
+            newest = newest.max(has_messages.then_some(state.last_modified_time));
             has_message |= found.is_some();
             sources.extend(found.filter(|found| found.is_due(query) && address::of(&container).is_some()));
         }

@@ -85,7 +85,8 @@ mod tests {
 
     #[test]
     fn a_decoded_secret_does_not_keep_the_receive_buffer() {
-        let secret = v1::DeviceSecret { password: String::new(), key: vec![7; 16].into() };
+        let secret =
+            v1::DeviceSecret { password: String::new(), key: vec![7; 16].into(), hash: String::new() };
         let buffer = bytes::Bytes::from(secret.encode_to_vec());
         let mut response = ResponsePrimitive::status(StatusCode::Ok);
         response.body = Body::Raw { content_type: String::new(), bytes: buffer.clone() };

@@ -42,7 +42,11 @@ impl Registry {
     }
 
     /// Sends a request to the tree on behalf of the SCL.
-    async fn request(&self, method: Method, path: Path) -> Result<ResponsePrimitive, RequestError> {
+    pub(super) async fn request(
+        &self,
+        method: Method,
+        path: Path,
+    ) -> Result<ResponsePrimitive, RequestError> {
         let entity = Entity(self.scl().ok_or_else(unexpected)?.base);
         self.client.submit(RequestPrimitive::new(method, path, entity), self.deadline()).await
     }

@@ -5,16 +5,26 @@
 
 use super::{Registry, RegistryError, unexpected};
 use crate::RequestError;
+use banyan_model::{Method, Path, StatusCode};
 use banyan_program::clock;
-use banyan_proto::v1::{self, LoginKind, PutMode, RegistryStatus, registry_operation::Kind};
+use banyan_proto::{
+    release::LaterFeature,
+    v1::{self, LoginKind, PutMode, RegistryStatus, registry_operation::Kind},
+};
 use banyan_registry::{
+    Protocol,
     apply::rejection,
     device,
     import::{DeviceFile, NewDevice, Summary},
 };
+use futures_util::{StreamExt, stream};
 
 /// Number of devices that are grouped into batches together.
 const CHUNK: usize = 8_192;
+/// Maximum number of concurrent lookups of resources.
+const LOOKUPS_MAX: usize = 128;
+/// Maximum number of names in a note.
+const NAMES_SHOWN: usize = 20;
 /// Time within which a device whose login name is claimed gets its record.
 const CLAIM_MS: i64 = 60_000;
 
@@ -34,11 +44,25 @@ impl Registry {
         self.check_in_use()?;
         let template =
             v1::RegistryBatch { is_dry_run, ..self.audited("device import", "", origin.to_owned()) };
+        let feature = LaterFeature::PasswordHashes;
+        if devices.iter().any(NewDevice::has_hash)
+            && !self.client.state().map().is_some_and(|map| feature.is_in(&map.features))
+        {
+            return Err(RegistryError::Rejected(format!(
+                "password hashes need the feature {}; finish the upgrade of the cluster",
+                feature.name()
+            )));
+        }
         let mut summary = Summary::default();
         (summary.rejected, summary.notes) = (rejected, notes);
         let (mut blocked, mut without_credentials) = (0, 0);
+        let mut unchecked = 0;
         for chunk in devices.chunks(CHUNK) {
-            for (device, result) in chunk.iter().zip(self.put(chunk, mode, &template).await?) {
+            let results = self.put(chunk, mode, &template).await?;
+            let (existing, failures) = self.existing(chunk, &results).await;
+            summary.existing.extend(existing);
+            unchecked += failures;
+            for (device, result) in chunk.iter().zip(results) {
                 blocked += u64::from(result.is_blocked);
                 without_credentials +=
                     u64::from(result.status() == RegistryStatus::Created && device.lacks_credentials());
@@ -52,6 +76,7 @@ impl Registry {
             advance(chunk.len());
         }
         for (count, note) in [
+            (unchecked, "devices for which the cluster did not say whether their application or scl existed"),
             (blocked, "devices that stay blocked until `banyan ctl device unblock`"),
             (
                 without_credentials,
@@ -60,8 +85,38 @@ impl Registry {
         ] {
             summary.notes.extend((count > 0).then(|| format!("{note}: {count}")));
         }
+        if !summary.existing.is_empty() {
+            let count = summary.existing.len();
+            let more = if count > NAMES_SHOWN { ", ..." } else { "" };
+            summary.notes.push(format!(
+                "devices that take over an existing application or scl with its data: {count} ({}{more})",
+                summary.existing[..count.min(NAMES_SHOWN)].join(", ")
+            ));
+        }
         summary.rejected.sort_by_key(|rejected| rejected.line);
         Ok(summary)
+    }
+
+    /// Returns the names of the new devices whose resource was not created for them, and the number of failed lookups.
+    async fn existing(&self, devices: &[NewDevice], results: &[v1::RegistryResult]) -> (Vec<String>, u64) {
+        let is_candidate =
+            |result: &v1::RegistryResult| result.status() == RegistryStatus::Created && !result.created_scl;
+        let candidates = devices.iter().zip(results).filter(|(_, result)| is_candidate(result));
+        let paths: Vec<_> = candidates
+            .map(|(device, result)| Protocol::stored(&result.protocol).path(&device.name))
+            .collect();
+        let look_up = |path: Path| async move { (self.request(Method::Retrieve, path.clone()).await, path) };
+        let mut responses = stream::iter(paths).map(look_up).buffered(LOOKUPS_MAX);
+        let mut names = Vec::new();
+        let mut failures = 0;
+        while let Some((response, path)) = responses.next().await {
+            match response.map(|response| response.status) {
+                Ok(StatusCode::Ok) => names.extend(path.name().map(str::to_owned)),
+                Ok(StatusCode::NotFound) => {}
+                _ => failures += 1,
+            }
+        }
+        (names, failures)
     }
 
     /// Adds a device, or gives an existing one a new secret.

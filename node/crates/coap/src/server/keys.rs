@@ -5,10 +5,10 @@ use crate::{
     metrics::CoapMetrics,
     protocol::{KeyFuture, PskLookup, PskOwner},
 };
-use banyan_client::{Client, RequestError};
+use banyan_client::Client;
 use banyan_edge_core::{
     config::{ConfigError, SharedConfig},
-    guard::{DeviceLogin, Guard, Removals},
+    guard::{DeviceLogin, Guard, LookupError, Removals},
     inbound::EdgeContext,
 };
 use banyan_http::identity::device_key;
@@ -114,7 +114,7 @@ impl Keys {
     }
 
     /// Completes the login of a device whose key is in the registry.
-    async fn confirm(guard: Arc<Guard>, device: Path, key: &[u8]) -> Result<(), RequestError> {
+    async fn confirm(guard: Arc<Guard>, device: Path, key: &[u8]) -> Result<(), LookupError> {
         let Some(account) = guard.accounts().at(&device).await? else { return Ok(()) };
         let login = account.secrets(false).find(|(secret, _)| secret.key == key).map(|(_, login)| login);
         match login {
@@ -153,7 +153,10 @@ impl PskLookup for Keys {
         tokio::spawn(async move {
             let confirmed = match in_registry {
                 Some(device) => Keys::confirm(guard, device, &secret).await,
-                None => client.confirm_key(&key, &peer.to_string(), Instant::now() + LOOKUP_TIMEOUT).await,
+                None => client
+                    .confirm_key(&key, &peer.to_string(), Instant::now() + LOOKUP_TIMEOUT)
+                    .await
+                    .map_err(Arc::new),
             };
             if let Err(error) = confirmed {
                 warn!(source = %peer, %error, "failed to record the use of a key; the next handshake retries");

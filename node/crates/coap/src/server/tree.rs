@@ -5,10 +5,9 @@ use crate::{
     config::Coap,
     protocol::{Answer, Code, Link, Message, Request, mapping, option},
 };
-use banyan_client::RequestError;
 use banyan_edge_core::{
     cluster::Forwarder,
-    guard::Removals,
+    guard::{LookupError, Removals},
     inbound::{ClusterContext, EdgeContext},
     metrics::CountingService,
     presence::SESSION_ONLINE_FOR,
@@ -82,7 +81,7 @@ impl Tree {
 
     /// Returns true if the peer's key or address in the settings belongs to a device that has been removed. Keys stored
     /// in the cluster are not checked, because the cluster revokes them.
-    pub(super) async fn is_removed(&self, link: &Link) -> Result<bool, RequestError> {
+    pub(super) async fn is_removed(&self, link: &Link) -> Result<bool, LookupError> {
         let is_listed = link.owner().is_none_or(|owner| owner.origin.is_none());
         let entity = is_listed.then(|| self.proved_entity(link)).flatten();
         match entity.and_then(|entity| self.scl.local_path(&entity.0)) {

@@ -25,6 +25,8 @@ pub(super) enum JsonDialect {
     Any,
     /// Objects are RFC 8428 records.
     SenMl,
+    /// The member `tst` is the time.
+    OwnTracks,
 }
 
 /// Reads JSON documents into a batch.
@@ -109,7 +111,12 @@ impl<'b> Members<'b> {
         if self.dialect == JsonDialect::SenMl || is_record(&members) {
             return self.record(&members, self.dialect == JsonDialect::SenMl, place);
         }
-        let time = match members.iter().find(|member| is_time(member)) {
+        let is_own_time = |(name, _): &Member<'_>| self.dialect == JsonDialect::OwnTracks && name == "tst";
+        let time = match members
+            .iter()
+            .find(|member| is_own_time(member))
+            .or(members.iter().find(|member| is_time(member)))
+        {
             Some((name, value)) => {
                 let place = ErrorLocation::Member(place, name);
                 MessageTime { time: time_of(value, &place)?, member: Some(value), place }

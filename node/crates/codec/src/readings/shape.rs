@@ -16,6 +16,8 @@ use banyan_model::Refusal;
 const TEXT_MAX: usize = 256;
 
 const JSON: &str = "application/json";
+/// The media type as which a message of OwnTracks is decoded. In other JSON, `tst` has always been an ordinary reading.
+pub const OWNTRACKS: &str = "application/json; banyan-time=tst";
 const JSON_LINES: &str = "application/x-ndjson";
 const CSV: &str = "text/csv";
 const TEXT: &str = "text/plain";
@@ -55,6 +57,9 @@ pub(super) fn read(media_type: Option<&str>, bytes: &[u8], builder: &mut Builder
         Err(_) => return Ok(type_for(OCTET_STREAM)),
     };
     let form = match shape {
+        Shape::Json if media_type.is_some_and(|declared| declared.starts_with(OWNTRACKS)) => {
+            json(text, JsonDialect::OwnTracks, builder).map(|()| JSON)
+        }
         Shape::Json => json(text, JsonDialect::Any, builder).map(|()| JSON),
         Shape::SenMl => json(text, JsonDialect::SenMl, builder).map(|()| JSON),
         Shape::JsonLines => json_lines(text, builder).map(|()| JSON_LINES),

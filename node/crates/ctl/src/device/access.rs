@@ -8,9 +8,10 @@ use crate::{
     registry::{self, Edit, failed},
 };
 use banyan_client::{edges::combine, registry::RegistryError};
-use banyan_registry::apply::is_change;
+use banyan_registry::{Protocol, apply::is_change};
 use clap::Args;
 use serde_json::json;
+use std::collections::BTreeSet;
 
 /// The releases whose edges ignore a block for the credentials in their settings.
 const OLDER_RELEASES: [&str; 3] = ["0.1.", "0.2.", "0.3."];
@@ -74,6 +75,11 @@ pub(super) async fn unblock(Named { device, node }: Named, output: Output) -> Re
 
 pub(super) async fn delete(Named { device, node }: Named, output: Output) -> Result<(), CtlError> {
     let (tree, registry) = registry::open(&node).await?;
+    // Only the edges know the spaces. They are queried first, so that a failure changes nothing.
+    let (edges, _) = connected(&node).await?;
+    let reports = edges.iter().flat_map(|edge| &edge.report);
+    let mut spaces: BTreeSet<&str> =
+        reports.flat_map(|report| &report.mqtt_spaces).map(String::as_str).collect();
     match registry.delete(&device).await {
         // A gateway that is not registered has root keys, but no record.
         Err(missing @ RegistryError::NotFound(_)) => {
@@ -82,11 +88,24 @@ pub(super) async fn delete(Named { device, node }: Named, output: Output) -> Res
                 return Err(failed(missing));
             }
             root_keys::remove(&tree, &device, &node).await?;
+            spaces.clear();
         }
-        result => drop(result.map_err(failed)?),
+        result => {
+            if Protocol::stored(&result.map_err(failed)?.protocol).is_managed() {
+                spaces.clear();
+            }
+        }
     }
-    output.print(json!({ "deleted": device }), || {
-        format!("deleted {device} with its credentials and its data\n")
+    output.print(json!({ "deleted": device, "unchanged_spaces": spaces }), || {
+        let deleted = format!("deleted {device} with its credentials and its data");
+        if spaces.is_empty() {
+            return format!("{deleted}\n");
+        }
+        format!(
+            "{deleted}, except in MQTT spaces ({}); if it was a member, its topics remain with their retained messages until \
+             you delete them with `banyan rm`\n",
+            Vec::from_iter(spaces.iter().copied()).join(", ")
+        )
     })
 }
 

@@ -12,6 +12,7 @@ use banyan_proto::v1::{DeviceValue, PutMode};
 use banyan_registry::{
     Protocol,
     import::{self, Encoding, NewDevice, Options, RejectedLine, Summary},
+    password_hash::Scheme,
     secrets, show, values,
 };
 use clap::Args;
@@ -29,7 +30,8 @@ const HEADING: &str = "name,user,password,key_hex\n";
 
 #[derive(Args, Debug)]
 pub(crate) struct Import {
-    /// CSV file with a column `name`, or the credentials file of an edge. `-` is standard input
+    /// CSV file with a column `name`, the credentials file of an edge, Mosquitto's password file, or the user file of
+    /// EMQX. `-` is standard input
     file: PathBuf,
     /// tr069, oma-dm, lwm2m, mqtt, coap or http, for the devices that have no protocol in the file
     #[arg(long)]
@@ -43,6 +45,9 @@ pub(crate) struct Import {
     /// Text encoding, if it is not UTF-8, UTF-16 or Western European: windows-1251, shift_jis
     #[arg(long, value_name = "NAME", value_parser = import::parse_encoding)]
     encoding: Option<&'static Encoding>,
+    /// How EMQX has hashed the passwords, unless with bcrypt: sha256:suffix, sha512:prefix, md5, pbkdf2:sha256:4096
+    #[arg(long, value_name = "SCHEME")]
+    hash: Option<Scheme>,
     /// Replace the credentials of devices that already have others
     #[arg(long)]
     rotate: bool,
@@ -57,7 +62,7 @@ pub(crate) struct Import {
 }
 
 pub(super) async fn import(import: Import, output: Output) -> Result<(), CtlError> {
-    let Import { file: path, protocol, label, column, encoding, rotate, out, dry_run, node } = import;
+    let Import { file: path, protocol, label, column, encoding, hash, rotate, out, dry_run, node } = import;
     let mut bytes = Zeroizing::new(Vec::new());
     let read = if path == Path::new("-") {
         io::stdin().read_to_end(&mut bytes)
@@ -70,6 +75,7 @@ pub(super) async fn import(import: Import, output: Output) -> Result<(), CtlErro
     let mut options = Options::default();
     (options.protocol, options.labels, options.columns) = (protocol, label, column);
     options.encoding = encoding;
+    options.hash = hash;
     let mut file = import::read(&bytes, &options, &tree.scl).map_err(|why| unusable(&path, &why))?;
     drop(bytes);
     if let Some(out) = &out {

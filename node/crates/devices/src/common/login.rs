@@ -6,10 +6,9 @@ use super::{
     try_later,
 };
 use crate::{config::DeviceLogins, metrics::DeviceMetrics};
-use banyan_client::RequestError;
 use banyan_edge_core::{
     config::SharedConfig,
-    guard::{self, DeviceLogin, REMOVED, Verdict},
+    guard::{self, DeviceLogin, LookupError, REMOVED, Verdict},
 };
 use banyan_http::{Response, identity::certificate_alias};
 use banyan_management::{
@@ -374,8 +373,11 @@ impl Logins {
             let proof = SessionCredential::Listed { user: user(), password: password.clone() };
             return Ok(Authenticated::new(self.device_of_entity(scl, entity)?, proof));
         }
-        let verdict =
-            self.devices.by_password(login.user(), is_reset, proves).await.map_err(cluster_unavailable)?;
+        let verdict = match &login {
+            Login::Basic { user, password } => self.devices.by_password(user, password, is_reset).await,
+            Login::Digest(_) => self.devices.by_proof(login.user(), is_reset, proves).await,
+        };
+        let verdict = verdict.map_err(cluster_unavailable)?;
         let is_blocked = matches!(verdict, Verdict::Blocked);
         let mut why = match verdict {
             Verdict::Accepted(login) if is_device(&login.account.path) => {
@@ -532,7 +534,7 @@ impl Logins {
         if self.open {
             return None;
         }
-        let log = |error: &RequestError| warn!(%device, %error, "failed to look up the password of a device");
+        let log = |error: &LookupError| warn!(%device, %error, "failed to look up the password of a device");
         let account = self.devices.at(device).await.inspect_err(log).ok()??;
         let password = account.password_to_send()?.to_owned();
         if !peer.secure && !self.plaintext {
@@ -552,7 +554,7 @@ impl Logins {
         let [_, scl] = device.segments() else { return None };
         // In open mode, devices have no passwords.
         let name = Some(scl.as_str()).filter(|_| !self.open)?;
-        let log = |error: &RequestError| warn!(scl, %error, "failed to look up the password of a device");
+        let log = |error: &LookupError| warn!(scl, %error, "failed to look up the password of a device");
         let account = self.devices.at(device).await.inspect_err(log).ok()?;
         if let Some(password) = account.as_ref().and_then(|account| account.current_password()) {
             return Some((name.to_owned(), password.to_owned()));
@@ -595,7 +597,7 @@ fn open_device(user: &str) -> Option<Authenticated> {
     is_id.then(|| Authenticated::new(Path::scl_base().child("scls").child(user), SessionCredential::Open))
 }
 
-fn cluster_unavailable(error: RequestError) -> Box<Response> {
+fn cluster_unavailable(error: impl std::fmt::Display) -> Box<Response> {
     warn!(%error, "deferred a device session: the cluster did not respond");
     Box::new(try_later("the cluster did not respond"))
 }

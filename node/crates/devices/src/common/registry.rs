@@ -11,7 +11,7 @@ use banyan_client::{
 use banyan_edge_core::{
     cluster::Revocable,
     guard::ANSWER_WITHIN,
-    guard::{Removals, RevocableCache},
+    guard::{Accepted, CacheLimits, LookupError, Removals, RevocableCache},
 };
 use banyan_http::identity::device_password;
 use banyan_model::{
@@ -20,7 +20,6 @@ use banyan_model::{
 };
 use banyan_program::clock;
 use futures_util::future::BoxFuture;
-use parking_lot::Mutex;
 use std::{net::SocketAddr, sync::Arc};
 use tokio::time::Instant;
 
@@ -44,20 +43,24 @@ pub(crate) struct Password {
 /// Cached lookup of the devices registered in the cluster.
 pub(crate) struct Registry {
     client: Client,
-    cache: Mutex<RevocableCache<Arc<RegisteredDevice>>>,
+    cache: RevocableCache<Arc<RegisteredDevice>>,
     pub(crate) removals: Removals,
 }
 
 impl Revocable for Registry {
     fn apply<'a>(&'a self, asked_at: Instant, closures: &'a Closures) -> BoxFuture<'a, ()> {
-        self.cache.lock().apply(asked_at, closures);
+        self.cache.apply(asked_at, closures);
         self.removals.apply(asked_at, closures)
     }
 }
 
 impl Registry {
     pub(crate) fn new(client: Client) -> Registry {
-        Registry { removals: Removals::new(client.clone()), client, cache: Mutex::default() }
+        Registry {
+            removals: Removals::new(client.clone()),
+            client,
+            cache: RevocableCache::new(CacheLimits::DEVICES),
+        }
     }
 
     /// Returns the account with this user, scl or alias; `None` if there is none.
@@ -68,12 +71,11 @@ impl Registry {
         &self,
         name: &str,
         source: SocketAddr,
-    ) -> Result<Option<Arc<RegisteredDevice>>, RequestError> {
+    ) -> Result<Option<Arc<RegisteredDevice>>, LookupError> {
         if name.is_empty() {
             return Ok(None);
         }
-        let cached = self.cache.lock().get(name);
-        match cached {
+        match self.cache.get(name.as_bytes()) {
             Some(None) => Ok(None),
             Some(Some(device)) if device.expires.0 > clock::now_ms() => Ok(Some(device)),
             _ => self.find_uncached(name, source).await,
@@ -85,13 +87,13 @@ impl Registry {
         &self,
         name: &str,
         source: SocketAddr,
-    ) -> Result<Option<Arc<RegisteredDevice>>, RequestError> {
-        let generation = self.cache.lock().generation();
-        let deadline = Instant::now() + ANSWER_WITHIN;
-        let keys = self.client.resolve_device(name, &source.to_string(), deadline).await?;
-        let device = RegisteredDevice::of(&keys).map(Arc::new);
-        self.cache.lock().put(name, generation, device.clone().map(|device| (device.node, device)));
-        Ok(device)
+    ) -> Result<Option<Arc<RegisteredDevice>>, LookupError> {
+        let query = async {
+            let deadline = Instant::now() + ANSWER_WITHIN;
+            let keys = self.client.resolve_device(name, &source.to_string(), deadline).await?;
+            Ok(RegisteredDevice::of(&keys).map(|device| Accepted::of_node(device.node, Arc::new(device))))
+        };
+        self.cache.look_up(name.as_bytes(), query).await
     }
 
     /// Revokes the earlier passwords of a device that has authenticated with this key for the first time.
@@ -99,7 +101,7 @@ impl Registry {
         let result = self.client.confirm_key(key, &source.to_string(), Instant::now() + ANSWER_WITHIN).await;
         // The revocation may arrive after the device's next request.
         if let KeyRef::Kmr { node, .. } = key {
-            self.cache.lock().close(*node);
+            self.cache.close(*node);
         }
         result
     }

@@ -82,7 +82,7 @@ pub struct FurtherCredentials {
 
 /// Metadata that changes when a file is written or replaced.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct FileStamp {
+pub struct FileStamp {
     inode: u64,
     bytes: u64,
     /// The ctime. Unlike the modification time, it cannot be preserved by a copy.
@@ -91,7 +91,7 @@ pub(crate) struct FileStamp {
 
 impl FileStamp {
     /// Returns `None` if the file is missing.
-    pub(crate) fn of(file: &Path) -> Option<FileStamp> {
+    pub fn of(file: &Path) -> Option<FileStamp> {
         let file = fs::metadata(file).ok()?;
         Some(FileStamp { inode: file.ino(), bytes: file.len(), changed: (file.ctime(), file.ctime_nsec()) })
     }

@@ -1,6 +1,6 @@
 //! `[tls]`: the certificate of the TLS listeners, and the issuers of client certificates.
 
-use super::ConfigError;
+use super::{ConfigError, SharedConfig};
 use banyan_net::tls::{self, KeyFiles};
 use documented::DocumentedFields;
 use serde::{Deserialize, Serialize};
@@ -24,6 +24,20 @@ pub struct ServerTls {
     pub client_certificate_optional: Vec<String>,
 }
 
+impl SharedConfig {
+    /// Returns the rules for client certificates at the listener with this setting, or else at those that require one.
+    pub fn client_policy(&self, listener: Option<&str>) -> tls::ClientPolicy {
+        let is_optional =
+            self.tls.as_ref().zip(listener).is_some_and(|(tls, listener)| tls.is_optional_at(listener));
+        tls::ClientPolicy { is_optional, accepts_version_1: self.version_1_certificates }
+    }
+
+    /// Returns the channel for the listeners in `tls.client_certificate_optional`; `None` if there are none.
+    pub fn read_optional_tls(&self) -> Result<Option<Arc<tls::ReloadingTls>>, ConfigError> {
+        self.tls.as_ref().map_or(Ok(None), |tls| tls.optional_channel(self.version_1_certificates))
+    }
+}
+
 impl ServerTls {
     /// Returns true if the listener with this setting accepts clients without a certificate despite `client_ca`.
     pub fn is_optional_at(&self, listener: &str) -> bool {
@@ -32,6 +46,13 @@ impl ServerTls {
 
     /// Returns the channel for the listeners in `client_certificate_optional`; `None` if there are none.
     pub fn read_optional(&self) -> Result<Option<Arc<tls::ReloadingTls>>, ConfigError> {
+        self.optional_channel(false)
+    }
+
+    fn optional_channel(
+        &self,
+        accepts_version_1: bool,
+    ) -> Result<Option<Arc<tls::ReloadingTls>>, ConfigError> {
         let wrong = |why| Err(ConfigError::Setting { setting: "tls.client_certificate_optional", why });
         let listeners = &self.client_certificate_optional;
         if listeners.is_empty() {
@@ -47,7 +68,11 @@ impl ServerTls {
             return wrong("each entry must be listen_tls, mqtt.listen_tls or devices.listen_tls");
         }
         let keys = KeyFiles { certificate: self.certificate.clone(), key: self.key.clone() };
-        let channel = tls::ReloadingTls::with_optional_certificate(keys, self.clients()?);
+        let channel = tls::reloading_server(
+            keys,
+            self.clients()?,
+            tls::ClientPolicy { is_optional: true, accepts_version_1 },
+        );
         Ok(Some(Arc::new(
             channel.map_err(|source| ConfigError::Tls { setting: "tls", source: source.into() })?,
         )))

@@ -1,6 +1,6 @@
 //! The settings that all listeners share.
 
-use super::{Cors, CredentialEntry, Egress, FurtherCredentials, Limits, ServerTls};
+use super::{Cors, CredentialEntry, Egress, FurtherCredentials, Issuer, Limits, ServerTls};
 use serde::{Deserialize, Serialize};
 use std::{net::SocketAddr, time::Duration};
 
@@ -18,6 +18,8 @@ pub struct SharedConfig {
     pub tokens: bool,
     /// Passwords and tokens are accepted without TLS.
     pub plaintext_credentials: bool,
+    /// Client certificates may be X.509 version 1.
+    pub version_1_certificates: bool,
     /// The DTLS listener accepts client certificates.
     pub has_dtls_client_ca: bool,
     /// Scheme and authority at which others reach this SCL.
@@ -38,6 +40,8 @@ pub struct SharedConfig {
     pub credentials: Vec<CredentialEntry>,
     /// The contents of the `--credentials` file.
     pub further: Option<FurtherCredentials>,
+    /// `[[issuers]]`.
+    pub issuers: Vec<Issuer>,
     /// `[limits]`.
     pub limits: Limits,
     /// `[egress]`.

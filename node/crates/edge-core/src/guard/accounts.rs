@@ -3,15 +3,16 @@
 //! An account is cached until the key group reports a change to that device. A credential that does not match is looked
 //! up again, so a new device or secret works immediately. The cache is small, because a connection does not need it.
 
-use super::{ANSWER_WITHIN, RevocableCache};
-use aws_lc_rs::digest;
+use super::{
+    ANSWER_WITHIN, Accepted, CacheLimits, LookupError, RevocableCache, hashed_passwords::HashedPasswords,
+};
+use aws_lc_rs::{constant_time::verify_slices_are_equal, digest};
 use banyan_client::{Client, RequestError, registry::Registry};
 use banyan_model::{Path, security::M2mNodeId};
 use banyan_net::{ConnectionSlot, FairQueue, TenantId};
 use banyan_proto::v1::{self, LoginKind, RegistryStatus, registry_operation::Kind};
-use banyan_registry::{Protocol, device};
+use banyan_registry::{Protocol, device, password_hash::PasswordHash};
 use bytes::Bytes;
-use parking_lot::Mutex;
 use std::{num::NonZeroUsize, sync::Arc, time::Duration};
 use tokio::time::timeout;
 
@@ -33,7 +34,8 @@ pub struct Accounts {
     /// The registry with [`CONFIRMATION_TIMEOUT`].
     confirmations: Registry,
     /// `None` is cached only for a resource that is no device.
-    pub(super) cache: Mutex<RevocableCache<Option<Arc<Account>>>>,
+    pub(super) cache: RevocableCache<Option<Arc<Account>>>,
+    hashes: HashedPasswords,
     lookups: FairQueue,
 }
 
@@ -73,107 +75,148 @@ impl Accounts {
         Accounts {
             registry: Registry::new(client.clone(), ANSWER_WITHIN),
             confirmations: Registry::new(client, CONFIRMATION_TIMEOUT),
-            cache: Mutex::new(RevocableCache::with_capacity(CACHED_MAX)),
+            cache: RevocableCache::new(CacheLimits { entries: CACHED_MAX, ..CacheLimits::DEVICES }),
+            hashes: HashedPasswords::new(),
             lookups: FairQueue::new(LOOKUPS_MAX),
         }
     }
 
-    /// Checks a password with `is_presented`. `is_reset` also accepts the password that the device had from its factory.
+    /// Checks a password that the device has sent as it is, so that it can also match a hash. `is_reset` also accepts the
+    /// password that the device had from its factory.
+    ///
+    /// # Errors
+    /// The cluster did not respond, or the edge is busy with other hashes.
+    pub async fn by_password(
+        &self,
+        user: &str,
+        password: &str,
+        is_reset: bool,
+    ) -> Result<Verdict, LookupError> {
+        let id = |account: &Account| credential_id(&account.path, LoginKind::User, password);
+        let find = |account: &Arc<Account>| {
+            let is_presented =
+                |known: &str| verify_slices_are_equal(known.as_bytes(), password.as_bytes()).is_ok();
+            if let Some((_, login)) =
+                account.secrets(is_reset).find(|(secret, _)| is_presented(&secret.password))
+            {
+                self.hashes.forget(&login.id);
+                return Some(login);
+            }
+            let matched = self.hashes.matched(&id(account))?;
+            account.hashes(is_reset).map(|(_, login)| login).find(|login| login.id == matched)
+        };
+        let (verdict, account) = self.log_in(LoginKind::User, user, find).await?;
+        let (Verdict::Wrong, Some(account)) = (&verdict, account) else { return Ok(verdict) };
+        for (text, login) in account.hashes(is_reset) {
+            let hash = PasswordHash::parse(text).map_err(|why| RequestError::Refused(why.to_string()))?;
+            if self.hashes.verify((id(&account), password), (login.id, hash)).await? {
+                return Ok(Verdict::Accepted(login));
+            }
+        }
+        Ok(verdict)
+    }
+
+    /// Returns the ID of a password that was just accepted.
+    pub(super) fn password_id(&self, device: &Path, password: &str) -> CredentialId {
+        let id = credential_id(device, LoginKind::User, password);
+        self.hashes.matched(&id).unwrap_or(id)
+    }
+
+    /// Like [`Accounts::by_password`], for a device that only proves its password, as in HTTP Digest. No hash can match.
     ///
     /// # Errors
     /// The cluster did not respond.
-    pub async fn by_password(
+    pub async fn by_proof(
         &self,
         user: &str,
         is_reset: bool,
         is_presented: impl Fn(&str) -> bool,
-    ) -> Result<Verdict, RequestError> {
+    ) -> Result<Verdict, LookupError> {
         let find = |account: &Arc<Account>| {
             let mut secrets = account.secrets(is_reset);
             secrets.find(|(secret, _)| is_presented(&secret.password)).map(|(_, login)| login)
         };
-        self.log_in(LoginKind::User, user, find).await
+        Ok(self.log_in(LoginKind::User, user, find).await?.0)
     }
 
     /// Finds the device that has a certificate's commonName, or a token's login name.
     ///
     /// # Errors
     /// The cluster did not respond.
-    pub async fn by_name(&self, kind: LoginKind, login: &str) -> Result<Verdict, RequestError> {
+    pub async fn by_name(&self, kind: LoginKind, login: &str) -> Result<Verdict, LookupError> {
         let find = |account: &Arc<Account>| {
             let id = credential_id(&account.path, kind, login);
             account.accepts(&id).then(|| DeviceLogin { account: Arc::clone(account), id, unconfirmed: None })
         };
-        self.log_in(kind, login, find).await
+        Ok(self.log_in(kind, login, find).await?.0)
     }
 
+    /// Returns the verdict, and the account if it had to be looked up.
     async fn log_in(
         &self,
         kind: LoginKind,
         login: &str,
         find: impl Fn(&Arc<Account>) -> Option<DeviceLogin>,
-    ) -> Result<Verdict, RequestError> {
-        let cached = self.cache.lock().get(&cache_key(kind, login)).flatten().flatten();
+    ) -> Result<(Verdict, Option<Arc<Account>>), LookupError> {
+        let cached = self.cache.get(cache_key(kind, login).as_bytes()).flatten().flatten();
         if let Some(login) = cached.as_ref().and_then(&find) {
-            return Ok(Verdict::Accepted(login));
+            return Ok((Verdict::Accepted(login), None));
         }
-        Ok(match self.look_up(kind, login).await? {
+        let account = self.look_up(kind, login).await?;
+        let verdict = match &account {
             Some(account) if account.is_blocked() => Verdict::Blocked,
-            Some(account) if account.secrets(false).next().is_some() || kind != LoginKind::User => {
-                find(&account).map_or(Verdict::Wrong, Verdict::Accepted)
+            Some(account) if account.logins(false).next().is_some() || kind != LoginKind::User => {
+                find(account).map_or(Verdict::Wrong, Verdict::Accepted)
             }
             _ => Verdict::Unknown,
-        })
+        };
+        Ok((verdict, account))
     }
 
     /// Reads the account that has a login name from the cluster.
     ///
     /// # Errors
     /// The cluster did not respond.
-    pub async fn look_up(&self, kind: LoginKind, login: &str) -> Result<Option<Arc<Account>>, RequestError> {
+    pub async fn look_up(&self, kind: LoginKind, login: &str) -> Result<Option<Arc<Account>>, LookupError> {
         if !device::may_be_login(login) || !self.registry.is_in_use() {
             return Ok(None);
         }
-        let generation = self.cache.lock().generation();
-        let Some(account) = self.limited(self.registry.login(kind, login)).await?.map(Account::new) else {
-            return Ok(None);
+        let query = async {
+            let account = self.limited(self.registry.login(kind, login)).await?.map(Account::new);
+            Ok(account.map(|account| Accepted {
+                alias: Some(path_key(&account.path)),
+                ..Accepted::of_node(account.node(), Some(account))
+            }))
         };
-        let mut cache = self.cache.lock();
-        for key in [cache_key(kind, login), path_key(&account.path)] {
-            cache.put(&key, generation, Some((account.node(), Some(Arc::clone(&account)))));
-        }
-        Ok(Some(account))
+        Ok(self.cache.look_up(cache_key(kind, login).as_bytes(), query).await?.flatten())
     }
 
     /// Returns the account of the device that a resource represents.
     ///
     /// # Errors
     /// The cluster did not respond.
-    pub async fn at(&self, path: &Path) -> Result<Option<Arc<Account>>, RequestError> {
+    pub async fn at(&self, path: &Path) -> Result<Option<Arc<Account>>, LookupError> {
         let Some((name, node)) =
             device::name_at(path).zip(node_at(path)).filter(|_| self.registry.is_in_use())
         else {
             return Ok(None);
         };
-        if let Some(cached) = self.cached_at(path) {
-            return Ok(cached);
-        }
-        let generation = self.cache.lock().generation();
-        let account = self.limited(self.registry.account(name)).await?.map(Account::new);
-        let account = account.filter(|account| account.path == *path);
-        self.cache.lock().put(&path_key(path), generation, Some((node, account.clone())));
-        Ok(account)
+        let query = async {
+            let account = self.limited(self.registry.account(name)).await?.map(Account::new);
+            Ok(Some(Accepted::of_node(node, account.filter(|account| account.path == *path))))
+        };
+        Ok(self.cache.find(path_key(path).as_bytes(), query).await?.flatten())
     }
 
     pub(super) fn cached_at(&self, path: &Path) -> Option<Option<Arc<Account>>> {
-        self.cache.lock().get(&path_key(path)).flatten()
+        self.cache.get(path_key(path).as_bytes()).flatten()
     }
 
     /// Returns true if a credential that was accepted earlier is still valid.
     ///
     /// # Errors
     /// The cluster did not respond.
-    pub async fn is_valid(&self, path: &Path, id: &CredentialId) -> Result<bool, RequestError> {
+    pub async fn is_valid(&self, path: &Path, id: &CredentialId) -> Result<bool, LookupError> {
         if accepts(self.at(path).await?.as_deref(), id) {
             return Ok(true);
         }
@@ -187,7 +230,7 @@ impl Accounts {
     ///
     /// # Errors
     /// The cluster did not respond.
-    pub async fn confirm(&self, login: &DeviceLogin) -> Result<bool, RequestError> {
+    pub async fn confirm(&self, login: &DeviceLogin) -> Result<bool, LookupError> {
         let Some(digest) = login.unconfirmed.clone() else { return Ok(true) };
         let result = self.confirmations.apply(&login.account.stored.name, Kind::Confirm(digest)).await;
         // The revocation may arrive after the device's next request.
@@ -196,7 +239,7 @@ impl Accounts {
     }
 
     fn forget(&self, path: &Path) {
-        node_at(path).into_iter().for_each(|node| self.cache.lock().close(node));
+        node_at(path).into_iter().for_each(|node| self.cache.close(node));
     }
 
     async fn limited<T>(
@@ -236,14 +279,29 @@ impl Account {
         self: &Arc<Self>,
         is_reset: bool,
     ) -> impl Iterator<Item = (&v1::DeviceSecret, DeviceLogin)> {
+        self.logins(is_reset).filter_map(|(stored, login)| Some((stored.secret.as_ref()?, login)))
+    }
+
+    /// Like [`Account::secrets`], for the passwords of which the registry has only a hash.
+    fn hashes(self: &Arc<Self>, is_reset: bool) -> impl Iterator<Item = (&str, DeviceLogin)> {
+        let hashes = self.logins(is_reset).filter(|(stored, _)| stored.secret.is_none());
+        hashes.map(|(stored, login)| (stored.hash.as_str(), login))
+    }
+
+    fn logins(self: &Arc<Self>, is_reset: bool) -> impl Iterator<Item = (&v1::AccountSecret, DeviceLogin)> {
         let v1::DeviceAccount { current, next, factory, .. } = &self.stored;
         let secrets = [current.as_ref(), next.as_ref(), factory.as_ref().filter(|_| is_reset)];
         secrets.into_iter().enumerate().filter_map(|(position, stored)| {
-            let secret = stored?.secret.as_ref()?;
-            let id = credential_id(&self.path, LoginKind::User, &secret.password);
-            let unconfirmed = stored.filter(|_| position > 0).map(|stored| stored.digest.clone());
-            Some((secret, DeviceLogin { account: Arc::clone(self), id, unconfirmed }))
+            let stored = stored?;
+            let id = credential_id(&self.path, LoginKind::User, secret_text(stored));
+            let unconfirmed = (position > 0).then(|| stored.digest.clone());
+            Some((stored, DeviceLogin { account: Arc::clone(self), id, unconfirmed }))
         })
+    }
+
+    /// Returns a number that differs from that of every earlier device with this name. It is 0 for the first one.
+    pub fn incarnation(&self) -> i64 {
+        self.stored.deleted_ms
     }
 
     /// Returns the user name that goes with the device's passwords.
@@ -264,9 +322,9 @@ impl Account {
 
     fn accepts(&self, id: &CredentialId) -> bool {
         let v1::DeviceAccount { name, logins, current, next, .. } = &self.stored;
-        let secrets = [current, next].into_iter().filter_map(|stored| stored.as_ref()?.secret.as_ref());
+        let secrets = [current, next].into_iter().flatten();
         let names = device::logins(name, logins.as_ref()).filter(|(kind, _)| *kind != LoginKind::User);
-        let mut credentials = secrets.map(|secret| (LoginKind::User, secret.password.as_str())).chain(names);
+        let mut credentials = secrets.map(|secret| (LoginKind::User, secret_text(secret))).chain(names);
         !self.is_blocked()
             && (*id == UNLESS_BLOCKED
                 || credentials.any(|(kind, text)| credential_id(&self.path, kind, text) == *id))
@@ -285,7 +343,12 @@ pub(super) fn accepts(account: Option<&Account>, id: &CredentialId) -> bool {
     account.map_or(*id == UNLESS_BLOCKED, |account| account.accepts(id))
 }
 
-/// Returns the ID of a password, a certificate's commonName or a token's login name.
+/// Returns the password of a secret, or else its hash.
+fn secret_text(stored: &v1::AccountSecret) -> &str {
+    stored.secret.as_ref().map_or(&stored.hash, |secret| &secret.password)
+}
+
+/// Returns the ID of a password or its hash, a certificate's commonName or a token's login name.
 pub(super) fn credential_id(device: &Path, kind: LoginKind, text: &str) -> CredentialId {
     let digest = digest::digest(&digest::SHA256, format!("{device}\0{}\0{text}", kind as i32).as_bytes());
     std::array::from_fn(|at| digest.as_ref()[at])

@@ -1,13 +1,10 @@
 //! Identifies the requests of devices whose credentials are in the registry, on HTTP, MQTT and CoAP.
 
 use super::{
-    REMOVED,
-    account_watches::AccountWatches,
+    LookupError, REMOVED,
     accounts::{Accounts, CredentialId, UNLESS_BLOCKED, Verdict, accepts, credential_id},
 };
 use crate::presence::{Presence, SESSION_ONLINE_FOR};
-use aws_lc_rs::constant_time::verify_slices_are_equal;
-use banyan_client::RequestError;
 use banyan_http::identity::Presented;
 use banyan_model::{Entity, Path, Refusal, Scl, StatusCode};
 use banyan_proto::v1::LoginKind;
@@ -17,7 +14,6 @@ use std::sync::Arc;
 pub(super) struct DeviceIdentity {
     pub(super) scl: Scl,
     pub(super) accounts: Arc<Accounts>,
-    pub(super) watches: Arc<AccountWatches>,
     pub(super) presence: Arc<Presence>,
 }
 
@@ -42,14 +38,12 @@ impl DeviceIdentity {
         Ok(Some(Entity(self.scl.address(&account.path))))
     }
 
-    async fn verdict(&self, presented: &Presented) -> Result<Verdict, RequestError> {
+    async fn verdict(&self, presented: &Presented) -> Result<Verdict, LookupError> {
         match presented {
             Presented::Password { users, password } => {
-                let is_presented =
-                    |known: &str| verify_slices_are_equal(known.as_bytes(), password.0.as_bytes()).is_ok();
                 for user in users {
                     if let verdict @ Verdict::Accepted(_) =
-                        self.accounts.by_password(user, false, is_presented).await?
+                        self.accounts.by_password(user, &password.0, false).await?
                     {
                         return Ok(verdict);
                     }
@@ -77,7 +71,7 @@ impl DeviceIdentity {
     pub(super) fn id_of(&self, presented: &Presented, entity: &Entity) -> Option<CredentialId> {
         let path = self.path_of(entity)?;
         Some(match presented {
-            Presented::Password { password, .. } => credential_id(&path, LoginKind::User, &password.0),
+            Presented::Password { password, .. } => self.accounts.password_id(&path, &password.0),
             Presented::Token { token, .. } => {
                 credential_id(&path, LoginKind::Token, &secrets::token_login(&token.0))
             }
@@ -104,7 +98,7 @@ impl DeviceIdentity {
     }
 }
 
-pub(super) fn unavailable(error: RequestError) -> Refusal {
+pub(super) fn unavailable(error: LookupError) -> Refusal {
     tracing::debug!(%error, "device lookup failed");
     Refusal::new(StatusCode::ServiceUnavailable, "Authorization: failed to look up the device; retry later")
 }

@@ -3,27 +3,29 @@
 use super::{
     CredentialWatch, Guard,
     accounts::UNLESS_BLOCKED,
-    device_identity::{DeviceIdentity, unavailable},
-    token_watches::TokenWatches,
+    device_identity::DeviceIdentity,
+    issuers::{Issuers, Jwt},
+    stores::{StoredCredential, Stores},
 };
 use crate::config::{ConfigError, SharedConfig};
 use banyan_http::identity::{
     Claims, CredentialRef, Credentials, Identification, Identity, OpenMode, Presented, ResolveFuture,
-    TokenClaim, no_longer_valid,
+    TokenClaim, Validity, no_longer_valid,
 };
-use banyan_model::{Entity, Refusal, Scl, StatusCode};
+use banyan_model::{Entity, Path, Refusal, Scl, StatusCode};
 use banyan_net::Peer;
 use std::sync::Arc;
 use tokio::sync::watch;
 
 /// The listed credentials (those in the settings and in the `--credentials` file, which can change), the cluster's
-/// tokens, and the device registry.
+/// tokens, the device registry, and the issuers of JWTs.
 pub(super) struct CurrentCredentials {
     pub(super) listed: watch::Sender<Arc<Credentials>>,
     /// An authenticator with an empty list, used to resolve the cluster's tokens, so that a lookup does not borrow from
     /// `listed`.
     resolver: Credentials,
-    tokens: Option<Arc<TokenWatches>>,
+    stores: Stores,
+    issuers: Arc<Issuers>,
     pub(super) devices: DeviceIdentity,
 }
 
@@ -50,14 +52,21 @@ impl Guard {
         Ok(CurrentCredentials {
             listed: watch::Sender::new(Arc::new(self.listed(&self.config, scl)?)),
             resolver: self.with_tokens(Credentials::new(scl.clone(), Vec::new())?),
-            tokens: self.tokens.clone(),
+            stores: self.stores.clone(),
+            issuers: Arc::new(Issuers::new(&self.config.issuers, Arc::clone(&self.jwt_rejections))?),
             devices: DeviceIdentity {
                 scl: scl.clone(),
-                accounts: Arc::clone(&self.accounts),
-                watches: Arc::clone(&self.account_watches),
+                accounts: Arc::clone(&self.stores.accounts),
                 presence: Arc::clone(&self.presence),
             },
         })
+    }
+
+    /// Keeps the keys of the JWT issuers up to date, until the future is dropped. The edge calls it after [`Guard::open`].
+    pub async fn follow_issuers(self: Arc<Self>) {
+        if let Some(identity) = self.identity.get() {
+            identity.issuers.follow().await;
+        }
     }
 
     /// Returns a watch that ends when the credential expires, is revoked, or is changed or deleted in the `--credentials`
@@ -80,18 +89,11 @@ impl Guard {
                 "the edge has not connected to the cluster yet",
             ));
         };
-        let is_token_valid = match (credential.token(), &self.tokens) {
-            (None, _) => true,
-            (Some(digest), Some(tokens)) => tokens.cache.find(digest).await?.is_some(),
-            (Some(_), None) => false,
+        let is_stored = match identity.stored(credential) {
+            Some(stored) => self.stores.look_up(&stored).await? != Validity::Ended,
+            None => true,
         };
-        let is_device_valid =
-            match credential.device().map(|(id, entity)| (id, identity.devices.path_of(entity))) {
-                None => true,
-                Some((id, Some(device))) => self.accounts.is_valid(&device, id).await.map_err(unavailable)?,
-                Some((_, None)) => false,
-            };
-        if is_token_valid && is_device_valid && credential.is_valid_in(&identity.listed.borrow()) {
+        if is_stored && credential.is_valid_in(&identity.listed.borrow()) {
             Ok(())
         } else {
             Err(no_longer_valid())
@@ -102,7 +104,7 @@ impl Guard {
     pub(crate) fn actor_name(&self, peer: &Peer, claims: &Claims<'_>) -> Option<String> {
         match Presented::of(peer, claims)? {
             Presented::Password { mut users, .. } => users.pop(),
-            Presented::Token { digest, .. } => self.tokens.as_ref()?.cache.label(&digest),
+            Presented::Token { digest, .. } => self.stores.tokens.as_ref()?.label(&digest),
             Presented::Certificate(name) => Some(name),
             _ => None,
         }
@@ -114,10 +116,43 @@ impl Guard {
     }
 
     fn with_tokens(&self, credentials: Credentials) -> Credentials {
-        match &self.tokens {
-            Some(tokens) => credentials.with_tokens(Arc::clone(&tokens.cache) as _),
+        match &self.stores.tokens {
+            Some(tokens) => credentials.with_tokens(Arc::clone(tokens) as _),
             None => credentials,
         }
+    }
+}
+
+impl CurrentCredentials {
+    /// Returns the part of a credential that the cluster stores.
+    fn stored(&self, credential: &CredentialRef) -> Option<StoredCredential> {
+        let device = || {
+            let (id, entity) = credential.device()?;
+            // No credential is valid for the empty path.
+            Some(StoredCredential::Device(self.devices.path_of(entity).unwrap_or_default(), *id))
+        };
+        credential.token().map(StoredCredential::Token).or_else(device)
+    }
+
+    fn jwt<'a>(&self, presented: &'a Presented) -> Option<Jwt<'a>> {
+        let Presented::Token { token, .. } = presented else { return None };
+        self.issuers.parse(&token.0)
+    }
+
+    /// Returns the entity of a credential that is neither listed nor a token of the cluster.
+    async fn find(&self, peer: &Peer, presented: &Presented) -> Result<Option<Entity>, Refusal> {
+        let jwt = self.jwt(presented);
+        // The registry may have a JWT from elsewhere as an ordinary token.
+        if !jwt.as_ref().is_some_and(|jwt| self.issuers.is_responsible(jwt))
+            && let Some(device) = self.devices.find(presented).await?
+        {
+            return Ok(Some(device));
+        }
+        let Some(jwt) = jwt else { return Ok(None) };
+        let name = self.issuers.verify(&jwt, peer.address).await?;
+        let entity = Entity(self.devices.scl.address(&Path::scl_base().child("applications").child(name)));
+        self.devices.check_not_blocked(&entity).await?;
+        Ok(Some(entity))
     }
 }
 
@@ -143,7 +178,7 @@ impl Identity for CurrentCredentials {
                 Err(refusal) => return Err(refusal),
             };
             let Some(presented) = Presented::of(peer, claims) else { return Err(refusal) };
-            let entity = self.devices.find(&presented).await?.ok_or(refusal)?;
+            let entity = self.find(peer, &presented).await?.ok_or(refusal)?;
             self.listed.borrow().agree(peer, claims, entity)
         })
     }
@@ -151,11 +186,8 @@ impl Identity for CurrentCredentials {
     fn credential(&self, peer: &Peer, claims: &Claims<'_>, entity: &Entity) -> CredentialRef {
         let listed = self.listed.borrow();
         let reference = listed.reference(peer, claims, entity);
-        let Some(id) =
-            Presented::of(peer, claims).and_then(|presented| self.devices.id_of(&presented, entity))
-        else {
-            return reference;
-        };
+        let Some(presented) = Presented::of(peer, claims) else { return reference };
+        let Some(id) = self.devices.id_of(&presented, entity) else { return reference };
         match listed.requester(peer, claims) {
             // The certificate names the entity by itself, so only a block ends it early.
             Ok(Identification::Known(_)) if reference.is_unlisted() => {
@@ -163,19 +195,16 @@ impl Identity for CurrentCredentials {
             }
             Ok(Identification::Known(_)) => reference,
             Ok(Identification::Token(_)) if !self.devices.is_known(&id, entity) => reference,
-            _ => reference.of_device(id, entity.clone()),
+            _ => match self.jwt(&presented).filter(|jwt| self.issuers.is_responsible(jwt)) {
+                Some(jwt) => reference.of_device(UNLESS_BLOCKED, entity.clone()).until(jwt.expires()),
+                None => reference.of_device(id, entity.clone()),
+            },
         }
     }
 
     fn watch(&self, credential: &CredentialRef) -> CredentialWatch {
-        let ended = || watch::channel(true).1;
-        let token_ended = credential
-            .token()
-            .map(|digest| self.tokens.as_ref().map_or_else(ended, |tokens| tokens.watch(digest)));
-        let device_ended = credential.device().map(|(id, entity)| {
-            self.devices.path_of(entity).map_or_else(ended, |device| self.devices.watches.watch(device, *id))
-        });
-        CredentialWatch::new(credential.clone(), self.listed.subscribe(), token_ended.or(device_ended))
+        let stored = self.stored(credential).map(|stored| self.stores.watch(stored));
+        CredentialWatch::new(credential.clone(), self.listed.subscribe(), stored)
     }
 
     fn is_proved(&self) -> bool {

@@ -1,4 +1,4 @@
-//! Reloads the `--credentials` file for all listeners.
+//! Reloads the `--credentials` file for all listeners, and other files that control access.
 //!
 //! A change takes effect once the file has stayed the same for one interval, because a file that is still being written would
 //! close the connections of all its missing entries. If the new contents are invalid, the previous ones stay in use.
@@ -18,17 +18,36 @@ use tracing::{info, warn};
 /// Interval at which the file's metadata is read.
 const INTERVAL: Duration = Duration::from_millis(250);
 
-/// The state of the file.
-struct Reloader {
-    guard: Arc<Guard>,
-    scl: Scl,
+/// The state of a file.
+struct Reloader<R> {
     file: PathBuf,
+    reload: R,
+    /// Logs a failure.
+    warn: fn(&(dyn Error + 'static)),
     /// The version that was last loaded or found invalid.
     handled: Option<FileStamp>,
     /// The version at the previous check.
     seen: Option<FileStamp>,
     /// True if the last attempt could not read the file, which has been logged.
     is_unreadable: bool,
+}
+
+/// Calls `reload` whenever a file changes, until the future is dropped. `stamp` is the version that was read first, and
+/// `warn` logs a failure.
+pub async fn follow_file(
+    (file, stamp): (PathBuf, Option<FileStamp>),
+    reload: impl Fn(&Path) -> Result<(), ConfigError> + Send + 'static,
+    warn: fn(&(dyn Error + 'static)),
+) {
+    let mut reloader = Reloader { file, reload, warn, handled: stamp, seen: stamp, is_unreadable: false };
+    loop {
+        sleep(INTERVAL).await;
+        // The file may be long, or on a slow volume.
+        match spawn_blocking(move || reloader.check()).await {
+            Ok(checked) => reloader = checked,
+            Err(failure) => return warn(&failure),
+        }
+    }
 }
 
 impl Guard {
@@ -40,19 +59,14 @@ impl Guard {
     /// Reloads the file whenever it changes, until the future is dropped. The edge calls it after [`Guard::open`].
     pub async fn follow_credentials(self: Arc<Self>, scl: Scl) {
         let Some(further) = &self.config.further else { return };
-        let (file, stamp) = (further.file().to_owned(), further.stamp());
-        let mut reloader =
-            Reloader { guard: self, scl, file, handled: stamp, seen: stamp, is_unreadable: false };
-        loop {
-            sleep(INTERVAL).await;
-            // The file may be long, or on a slow volume.
-            match spawn_blocking(move || reloader.check()).await {
-                Ok(checked) => reloader = checked,
-                Err(failure) => {
-                    return warn!(%failure, "the reload task failed; the credentials file is no longer reloaded");
-                }
-            }
-        }
+        follow_file(
+            (further.file().to_owned(), further.stamp()),
+            move |file| self.reload(file, &scl),
+            |error| {
+                warn!(error, "failed to reload the credentials file; its previous contents stay in use");
+            },
+        )
+        .await;
     }
 
     fn reload(&self, file: &Path, scl: &Scl) -> Result<(), ConfigError> {
@@ -70,23 +84,20 @@ impl Guard {
     }
 }
 
-impl Reloader {
-    fn check(mut self) -> Reloader {
+impl<R: Fn(&Path) -> Result<(), ConfigError>> Reloader<R> {
+    fn check(mut self) -> Reloader<R> {
         let stamp = FileStamp::of(&self.file);
         let is_settled = std::mem::replace(&mut self.seen, stamp) == stamp;
         if !is_settled || stamp == self.handled {
             return self;
         }
-        let result = self.guard.reload(&self.file, &self.scl);
+        let result = (self.reload)(&self.file);
         // The process may be out of file descriptors, and a deletion must not wait until the file changes again.
         let is_unreadable = matches!(result, Err(ConfigError::Read { .. }));
         if let Err(error) = &result
             && !(is_unreadable && self.is_unreadable)
         {
-            warn!(
-                error = error as &dyn Error,
-                "failed to reload the credentials file; its previous contents stay in use"
-            );
+            (self.warn)(error);
         }
         self.is_unreadable = is_unreadable;
         if !is_unreadable {

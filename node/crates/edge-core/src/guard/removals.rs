@@ -2,13 +2,12 @@
 //!
 //! The cluster revokes the keys and tokens that it holds. This check covers the credentials in the settings of an edge.
 
-use super::RevocableCache;
+use super::{Accepted, CacheLimits, LookupError, RevocableCache};
 use crate::cluster::Revocable;
-use banyan_client::{Client, RequestError, keys::Closures, registry::Registry};
+use banyan_client::{Client, keys::Closures, registry::Registry};
 use banyan_model::Path;
 use banyan_registry::device;
 use futures_util::future::{BoxFuture, ready};
-use parking_lot::Mutex;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -21,20 +20,20 @@ pub const REMOVED: &str = "the device was removed or blocked; `banyan ctl device
 /// Cached removal status of devices.
 pub struct Removals {
     client: Client,
-    cache: Mutex<RevocableCache<()>>,
+    cache: RevocableCache<()>,
 }
 
 impl Removals {
     /// Creates an empty cache.
     pub fn new(client: Client) -> Removals {
-        Removals { client, cache: Mutex::default() }
+        Removals { client, cache: RevocableCache::new(CacheLimits::DEVICES) }
     }
 
     /// Returns true if this is the scl or the application of a blocked or removed device.
     ///
     /// # Errors
     /// The cluster did not respond.
-    pub async fn is_removed(&self, device: &Path) -> Result<bool, RequestError> {
+    pub async fn is_removed(&self, device: &Path) -> Result<bool, LookupError> {
         let Some(id) = &device::id_at(device) else { return Ok(false) };
         // A gateway has no key group, and only the registry blocks applications.
         if self.client.map().borrow().as_ref().is_some_and(|map| map.keys.is_none())
@@ -43,22 +42,17 @@ impl Removals {
         {
             return Ok(false);
         }
-        let generation = {
-            let mut cache = self.cache.lock();
-            if let Some(acceptance) = cache.get(id) {
-                return Ok(acceptance.is_none());
-            }
-            cache.generation()
+        let query = async {
+            let status = self.client.device_status(id, Instant::now() + ANSWER_WITHIN).await?;
+            Ok((!status.is_removed).then(|| Accepted::of_node(status.node, ())))
         };
-        let status = self.client.device_status(id, Instant::now() + ANSWER_WITHIN).await?;
-        self.cache.lock().put(id, generation, (!status.is_removed).then_some((status.node, ())));
-        Ok(status.is_removed)
+        Ok(self.cache.find(id.as_bytes(), query).await?.is_none())
     }
 }
 
 impl Revocable for Removals {
     fn apply<'a>(&'a self, asked_at: Instant, closures: &'a Closures) -> BoxFuture<'a, ()> {
-        self.cache.lock().apply(asked_at, closures);
+        self.cache.apply(asked_at, closures);
         Box::pin(ready(()))
     }
 }

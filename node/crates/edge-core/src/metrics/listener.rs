@@ -1,8 +1,8 @@
 //! Counts handshake results and open connections.
 
-use super::GaugeGuard;
+use super::{GaugeGuard, RateLimitedLog};
 use banyan_metrics::{Gauge, counters};
-use banyan_net::{AcceptFuture, Channel, Stream};
+use banyan_net::{AcceptFuture, Channel, Stream, tls};
 use std::{
     io,
     net::SocketAddr,
@@ -21,6 +21,7 @@ pub(super) struct Listener {
     pub(super) name: &'static str,
     pub(super) connections: Gauge,
     pub(super) handshakes: Handshakes,
+    pub(super) log: RateLimitedLog,
 }
 
 counters! {
@@ -47,7 +48,7 @@ impl Channel for CountingChannel {
 
     fn accept(&self, socket: TcpStream, address: SocketAddr) -> AcceptFuture<'_> {
         Box::pin(async move {
-            let Listener { connections, handshakes, .. } = &*self.listener;
+            let Listener { name, connections, handshakes, log } = &*self.listener;
             let mut outcome = Outcome(&handshakes.abandoned);
             match self.channel.accept(socket, address).await {
                 Ok((stream, peer)) => {
@@ -57,6 +58,9 @@ impl Channel for CountingChannel {
                 }
                 Err(failure) => {
                     outcome.0 = &handshakes.failed;
+                    if let Some(why) = tls::certificate_rejection(&failure).filter(|why| log.allows(why)) {
+                        tracing::warn!(listener = name, source = %address, why, "client certificate rejected");
+                    }
                     Err(failure)
                 }
             }

@@ -31,9 +31,10 @@ pub(super) struct MidSessions<R = Client> {
 impl<R: KeySource> Revocable for MidSessions<R> {
     fn apply<'a>(&'a self, asked_at: Instant, closures: &'a Closures) -> BoxFuture<'a, ()> {
         Box::pin(async move {
+            // First, so that a handshake which sees the sessions closed finds no revoked key in the cache.
+            self.keys.cache.apply(asked_at, closures);
             let keys = closures.closed.iter().filter(|closure| !matches!(closure, Closure::Token(_)));
             self.close(&keys.cloned().collect::<Vec<_>>(), closures.everything);
-            self.sessions.record_update(asked_at);
         })
     }
 }
@@ -47,13 +48,11 @@ impl<R: KeySource> MidSessions<R> {
         let MidSessions { sessions, keys, .. } = self;
         if !closures.is_empty() {
             let ended = sessions.close(closures);
-            keys.evict(closures);
             info!(closed = closures.len(), ended, "sessions closed");
         }
         if everything {
             warn!("revocations may have been missed; rechecking the keys of all sessions");
             let identities = sessions.expire_unknown();
-            keys.forget();
             let mut task = JoinSet::new();
             task.spawn(recheck(Arc::clone(sessions), Arc::clone(keys), identities));
             // This aborts an earlier recheck, whose sessions the new one includes.

@@ -26,8 +26,6 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-/// How long after the key group's last response the edge's view of revocations counts as current.
-const CURRENT_FOR: Duration = Duration::from_secs(2);
 /// Number of revocations that are kept for the lookups in progress.
 const RECENT_MAX: usize = 4_096;
 
@@ -59,7 +57,6 @@ struct Inner {
     /// All revocations after the epoch `complete_after`, each with its epoch.
     recent: VecDeque<(u64, Closure)>,
     complete_after: u64,
-    updated_at: Option<Instant>,
     last: u64,
     sessions: HashMap<u64, Entry>,
     by_key: HashMap<KeyRef, BTreeSet<u64>>,
@@ -82,16 +79,6 @@ impl Sessions {
 
     pub(crate) fn epoch(&self) -> Epoch {
         Epoch(self.inner.lock().epoch)
-    }
-
-    /// Returns true if the edge's view of revocations is current.
-    pub(crate) fn is_current(&self) -> bool {
-        self.inner.lock().updated_at.is_some_and(|updated_at| updated_at.elapsed() < CURRENT_FOR)
-    }
-
-    /// Records that the key group has reported all revocations up to `asked_at`.
-    pub(crate) fn record_update(&self, asked_at: Instant) {
-        self.inner.lock().updated_at = Some(asked_at);
     }
 
     /// Opens a session for an owner that was looked up in this epoch; `None` if it may have been revoked since.

@@ -22,7 +22,7 @@ pub struct CredentialRef {
     pub(super) token: Option<Digest>,
     /// A request can have both a listed certificate and a listed password or token.
     pub(super) listed: Vec<Fingerprint>,
-    /// Expiry of the client certificate.
+    /// Expiry of the client certificate or the JWT.
     pub(super) expires: Option<Timestamp>,
     /// A credential of a device in the registry, with its entity. The text form omits the entity.
     device: Option<Box<(Fingerprint, Entity)>>,
@@ -62,6 +62,12 @@ impl CredentialRef {
         }
     }
 
+    /// Returns a reference that also ends at this time.
+    #[must_use]
+    pub fn until(self, expires: Option<Timestamp>) -> CredentialRef {
+        CredentialRef { expires: self.expires.into_iter().chain(expires).min(), ..self }
+    }
+
     /// Completes a parsed reference with the entity that it belongs to.
     #[must_use]
     pub fn with_entity(mut self, entity: &Entity) -> CredentialRef {
@@ -82,8 +88,7 @@ impl CredentialRef {
     /// Returns true if the listed credentials are in `credentials` and the certificate has not expired. The caller
     /// checks [`CredentialRef::token`] and [`CredentialRef::device`] with the cluster.
     pub fn is_valid_in(&self, credentials: &Credentials) -> bool {
-        self.listed.iter().all(|fingerprint| credentials.contains(fingerprint))
-            && self.expires.is_none_or(|expires| clock::now_ms() < expires.0)
+        self.listed.iter().all(|fingerprint| credentials.contains(fingerprint)) && !has_passed(self.expires)
     }
 }
 
@@ -103,41 +108,69 @@ impl fmt::Display for CredentialRef {
 #[derive(Clone, Default)]
 pub struct CredentialWatch(Option<Arc<Watched>>);
 
+/// The state of a credential that the cluster stores.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Validity {
+    /// It is valid until it expires, if it does.
+    Until(Option<Timestamp>),
+    /// It is no longer valid.
+    Ended,
+}
+
 struct Watched {
     credential: CredentialRef,
     credentials: watch::Receiver<Arc<Credentials>>,
-    token_ended: Option<watch::Receiver<bool>>,
+    stored: Option<watch::Receiver<Validity>>,
 }
 
 impl CredentialWatch {
-    /// Watches a credential. `credentials` has the current list, and `token_ended` becomes true when the cluster's token
-    /// or the device's credential expires or is revoked.
+    /// Watches a credential. `credentials` has the current list, and `stored` the state of the cluster's token or the
+    /// device's credential.
     pub fn new(
         credential: CredentialRef,
         credentials: watch::Receiver<Arc<Credentials>>,
-        token_ended: Option<watch::Receiver<bool>>,
+        stored: Option<watch::Receiver<Validity>>,
     ) -> CredentialWatch {
-        CredentialWatch(Some(Arc::new(Watched { credential, credentials, token_ended })))
+        CredentialWatch(Some(Arc::new(Watched { credential, credentials, stored })))
     }
 
     /// Returns true if the credential is no longer valid.
     pub fn has_ended(&self) -> bool {
-        self.0.as_deref().is_some_and(|Watched { credential, credentials, token_ended }| {
-            token_ended.as_ref().is_some_and(|ended| *ended.borrow())
-                || !credential.is_valid_in(&credentials.borrow())
+        self.0.as_deref().is_some_and(|Watched { credential, credentials, stored }| {
+            let has_ended = |stored: &watch::Receiver<Validity>| match *stored.borrow() {
+                Validity::Until(expires) => has_passed(expires),
+                Validity::Ended => true,
+            };
+            stored.as_ref().is_some_and(has_ended) || !credential.is_valid_in(&credentials.borrow())
+        })
+    }
+
+    /// Returns true if the credential has reached the end of its lifetime, and was not revoked.
+    pub fn has_expired(&self) -> bool {
+        self.0.as_deref().is_some_and(|Watched { credential, stored, .. }| {
+            match stored.as_ref().map_or(Validity::Until(None), |stored| *stored.borrow()) {
+                Validity::Until(expires) => has_passed(expires) || has_passed(credential.expires),
+                Validity::Ended => false,
+            }
         })
     }
 
     /// Resolves when the credential is no longer valid. It is safe to cancel and to call again.
     pub async fn ended(&self) {
-        let Some(Watched { credential, credentials, token_ended }) = self.0.as_deref() else {
+        let Some(Watched { credential, credentials, stored }) = self.0.as_deref() else {
             return pending().await;
         };
         let listed = (!credential.listed.is_empty()).then_some(credentials);
-        tokio::select! {
-            () = until(token_ended.as_ref(), |ended| *ended) => {}
-            () = until(listed, |credentials| !credential.is_valid_in(credentials)) => {}
-            () = expiry(credential.expires) => {}
+        let delisted = until(listed, |credentials| !credential.is_valid_in(credentials));
+        let mut delisted = std::pin::pin!(delisted);
+        loop {
+            let validity = stored.as_ref().map_or(Validity::Until(None), |stored| *stored.borrow());
+            let Validity::Until(expires) = validity else { return };
+            tokio::select! {
+                () = until(stored.as_ref(), |current| *current != validity) => {}
+                () = &mut delisted => return,
+                () = expiry(expires.into_iter().chain(credential.expires).min()) => return,
+            }
         }
     }
 
@@ -151,6 +184,10 @@ impl fmt::Debug for CredentialWatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("CredentialWatch")
     }
+}
+
+fn has_passed(time: Option<Timestamp>) -> bool {
+    time.is_some_and(|time| time.0 <= clock::now_ms())
 }
 
 /// Resolves when the wall clock reaches the expiry of a credential; never if it has none.

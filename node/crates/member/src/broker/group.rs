@@ -1,8 +1,8 @@
 //! Distributes the messages of one shard among the members of a shared subscription (MQTT 5, 4.8.2).
 //!
 //! The group has no queue. Its dispatcher takes the next message only when a member has credit, so the backlog stays in the
-//! containers. The position up to which all messages are acknowledged is stored with the members' sessions, and the next
-//! leader starts from there.
+//! containers. The group's position is stored with the members' sessions, and the next leader starts from there. Messages
+//! that stay unacknowledged are stored beside the position, so that they do not hold it back.
 
 mod source;
 
@@ -11,7 +11,10 @@ use crate::subtree::{EventQueue, ShardEvent, ShardHandle};
 use banyan_broker::{Position, Slots};
 use banyan_client::Client;
 use banyan_model::{Path, envelope, path::Slot, placement::ShardId};
-use banyan_proto::v1::{self, broker_operation::Kind};
+use banyan_proto::{
+    release::LaterFeature,
+    v1::{self, broker_operation::Kind},
+};
 use futures_util::{
     FutureExt,
     future::{BoxFuture, OptionFuture},
@@ -33,6 +36,9 @@ use tokio::{sync::mpsc, time::sleep};
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 /// Size of a member's unacknowledged messages at which it gets no more.
 const MEMBER_BYTES_MAX: usize = 1 << 20;
+
+/// Maximum number of unacknowledged messages that are stored beside the position. Further ones hold it back.
+const LISTED_MAX: usize = 1_000;
 
 /// The dispatchers of a node.
 #[derive(Clone, Default)]
@@ -110,7 +116,14 @@ impl Broker {
     }
 }
 
-/// The stored position of a group.
+/// What a group has received: all messages up to the position, except the listed ones.
+#[derive(Clone, PartialEq, Default)]
+struct Progress {
+    position: Position,
+    unacknowledged: Vec<v1::InstanceRef>,
+}
+
+/// The stored progress of a group.
 #[derive(Clone)]
 struct Store {
     client: Client,
@@ -118,15 +131,20 @@ struct Store {
 }
 
 impl Store {
-    /// Advances the position, and returns it. Returns `None` if the group no longer exists.
-    async fn advance(self, position: Position) -> Option<Position> {
+    /// Advances the progress, and returns it. Returns `None` if the group no longer exists.
+    async fn advance(self, Progress { position, unacknowledged }: Progress) -> Option<Progress> {
         let subtree = self.group.sessions.clone().map(Path::from).unwrap_or_default().subtree().path();
-        let progress = v1::MqttGroupProgress { group: Some(self.group), position: Some((&position).into()) };
+        let progress = v1::MqttGroupProgress {
+            group: Some(self.group),
+            position: Some((&position).into()),
+            unacknowledged,
+        };
         loop {
             match self.client.write_batch(&subtree, vec![Kind::GroupProgress(progress.clone())], |_| ()).await
             {
                 Ok(mut results) => {
-                    return results.pop()?.position.as_ref().map(|position| Some(position).into());
+                    let v1::BrokerResult { position, unacknowledged, .. } = results.pop()?;
+                    return Some(Progress { position: Some(&position?).into(), unacknowledged });
                 }
                 Err(error) => tracing::warn!(%error, "failed to store the position of a shared subscription"),
             }
@@ -143,6 +161,8 @@ struct Dispatcher {
     waiting: BTreeMap<u64, v1::TopicMessage>,
     sent: BTreeMap<u64, (u64, v1::TopicMessage)>,
     tickets: u64,
+    /// The last ticket at the previous save.
+    saved_tickets: u64,
     /// The order up to which messages were taken, and the same for each deferred slot.
     taken: u64,
     deferred: BTreeMap<Slot, u64>,
@@ -151,7 +171,7 @@ struct Dispatcher {
 impl Dispatcher {
     fn new(shard: ShardHandle) -> Dispatcher {
         let (members, waiting, sent, deferred) = Default::default();
-        Dispatcher { shard, members, waiting, sent, tickets: 0, taken: 0, deferred }
+        Dispatcher { shard, members, waiting, sent, tickets: 0, saved_tickets: 0, taken: 0, deferred }
     }
 
     /// Runs until the last member has left and the position is saved.
@@ -166,21 +186,23 @@ impl Dispatcher {
     ) {
         let (output, mut messages) = mpsc::channel(16);
         let shard = self.shard.clone();
-        let start = store.clone().advance(Position::default());
+        let start = store.clone().advance(Progress::default());
         let mut source = std::pin::pin!(async move {
-            if let Some(position) = start.await {
-                source::run(shard, slots, selectors, position, output).await;
+            if let Some(progress) = start.await {
+                source::run(shard, slots, selectors, progress, output).await;
             }
             pending::<()>().await;
         });
-        let mut saved = Position::default();
+        let mut saved = Progress::default();
         let mut has_changed = false;
         let mut saving: Option<BoxFuture<'static, ()>> = None;
         loop {
             self.dispatch();
             if saving.is_none() && std::mem::take(&mut has_changed) {
-                let previous = saved.clone();
-                saved.raise(&self.acknowledged(slots));
+                let previous = std::mem::replace(&mut saved, self.progress(slots));
+                // The next save lists the messages that are new now, if they are still unacknowledged.
+                has_changed = self.open().any(|(ticket, _)| ticket > self.saved_tickets);
+                self.saved_tickets = self.tickets;
                 let save = (saved != previous).then(|| store.clone().advance(saved.clone()));
                 saving = Some(OptionFuture::from(save).then(|_| sleep(SAVE_INTERVAL)).boxed());
             }
@@ -228,15 +250,30 @@ impl Dispatcher {
         }
     }
 
-    /// Returns the position up to which all messages are acknowledged.
-    fn acknowledged(&self, slots: Slots) -> Position {
-        let open = self.waiting.values().chain(self.sent.values().map(|(_, message)| message));
-        let order = open.map(|message| message.order.saturating_sub(1)).min().unwrap_or(self.taken);
+    /// Returns the unacknowledged messages with their tickets.
+    fn open(&self) -> impl Iterator<Item = (u64, &v1::TopicMessage)> {
+        let sent = self.sent.iter().map(|(ticket, (_, message))| (*ticket, message));
+        self.waiting.iter().map(|(ticket, message)| (*ticket, message)).chain(sent)
+    }
+
+    fn progress(&self, slots: Slots) -> Progress {
+        let listed_max = if self.shard.group().uses_later(LaterFeature::MqttQueues) { LISTED_MAX } else { 0 };
+        let mut open: Vec<_> = self.open().collect();
+        open.sort_unstable_by_key(|(ticket, _)| *ticket);
+        let old = open.partition_point(|(ticket, _)| *ticket <= self.saved_tickets);
+        let (listed, others) = open.split_at(old.min(listed_max));
+        let order =
+            others.iter().map(|(_, message)| message.order.saturating_sub(1)).min().unwrap_or(self.taken);
         let mut position: Position = [(slots, order)].into_iter().collect();
         for (slot, taken) in &self.deferred {
             position.update(Slots::only(*slot), |order| order.min(*taken));
         }
-        position
+        let reference = |(_, message): &(u64, &v1::TopicMessage)| v1::InstanceRef {
+            address: message.address.clone(),
+            sequence: message.sequence,
+            order: message.order,
+        };
+        Progress { position, unacknowledged: listed.iter().map(reference).collect() }
     }
 
     fn handle(&mut self, command: Command) {

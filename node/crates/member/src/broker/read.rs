@@ -9,6 +9,7 @@ use banyan_broker::{
 use banyan_model::{Entity, placement::ShardId};
 use banyan_proto::v1;
 use futures_util::{Stream, stream};
+use prost::Message;
 use std::{
     collections::{BTreeSet, HashMap},
     time::{Duration, Instant},
@@ -18,6 +19,9 @@ use std::{
 const RIGHTS_TIMEOUT: Duration = Duration::from_secs(5);
 /// Number of undecided slots after which a search ends.
 const UNDECIDED_MAX: usize = 256;
+
+/// Maximum number of overflowed queues that a read reports.
+const OVERFLOWED_MAX: usize = 100;
 
 /// A search in progress.
 pub(super) struct Reader {
@@ -29,6 +33,7 @@ pub(super) struct Reader {
     merge: Option<Merge>,
     /// As in [`v1::TopicRead`].
     reports_undecided: bool,
+    skips_at_most_once: bool,
 }
 
 impl Broker {
@@ -49,6 +54,7 @@ impl Broker {
         let is_search = instances.len() == 0;
         let reader = Reader {
             reports_undecided: read.reports_undecided,
+            skips_at_most_once: read.skips_at_most_once,
             ..Reader::new(shard, Slots::from(read.slots), read.selectors, read.until, read.is_retained)
         };
         let next = instances.next();
@@ -79,11 +85,12 @@ impl Reader {
         let split = |one: v1::TopicSelector| ((one.pattern, one.after.as_ref().into()), Entity(one.entity));
         let (patterns, entities) = selectors.into_iter().map(split).unzip();
         let query = Query { slots, patterns, until, is_retained, ahead_until: None };
-        Reader { shard, query, entities, merge: None, reports_undecided: true }
+        Reader { shard, query, entities, merge: None, reports_undecided: true, skips_at_most_once: false }
     }
 
     /// Returns the next messages that the entities may read.
     pub(super) async fn page(&mut self) -> Result<v1::TopicPage, ShardError> {
+        let mut overflowed = Vec::new();
         let mut merge = match self.merge.take() {
             Some(merge) => merge,
             None => {
@@ -91,8 +98,10 @@ impl Reader {
                 let (sources, undecided) = self.find_containers().await?;
                 if !undecided.is_empty() {
                     let undecided_slots = undecided.into_iter().collect();
-                    return Ok(v1::TopicPage { undecided_slots, is_last: true, messages: Vec::new() });
+                    return Ok(v1::TopicPage { undecided_slots, is_last: true, ..Default::default() });
                 }
+                let incomplete = sources.iter().filter(|source| source.has_overflowed).take(OVERFLOWED_MAX);
+                overflowed.extend(incomplete.filter_map(|source| address::of(&source.container)));
                 Merge::new(sources)
             }
         };
@@ -100,6 +109,9 @@ impl Reader {
         let mut messages = Vec::new();
         // Checked again, because a slow subscriber may have lost its permission since the search.
         for (source, message) in self.shard.next_page(&mut merge, &self.query)? {
+            if self.skips_at_most_once && is_at_most_once(&message) {
+                continue;
+            }
             let is_allowed = match permissions.get(&source.container) {
                 Some(is_allowed) => *is_allowed,
                 None => self.permission(&source).await?.ok_or_else(ShardError::undecided)?,
@@ -109,7 +121,7 @@ impl Reader {
         }
         let is_last = merge.is_done();
         self.merge = Some(merge);
-        Ok(v1::TopicPage { messages, is_last, ..Default::default() })
+        Ok(v1::TopicPage { messages, is_last, overflowed, ..Default::default() })
     }
 
     /// Returns the containers that the entities may read, and the slots of those whose messages must wait.
@@ -145,7 +157,7 @@ impl Reader {
     }
 
     /// Returns one message, if it still exists and the entity with this index may read it.
-    async fn instance(
+    pub(super) async fn instance(
         &self,
         index: usize,
         instance: v1::InstanceRef,
@@ -158,4 +170,11 @@ impl Reader {
         let permission = self.shard.try_receive_permission(entity, &container, filter, deadline).await?;
         if permission.ok_or_else(ShardError::undecided)? { self.shard.message(instance) } else { Ok(None) }
     }
+}
+
+fn is_at_most_once(message: &v1::TopicMessage) -> bool {
+    message
+        .envelope
+        .clone()
+        .is_some_and(|bytes| v1::MqttEnvelope::decode(bytes).is_ok_and(|envelope| envelope.qos == 0))
 }

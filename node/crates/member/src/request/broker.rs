@@ -325,11 +325,12 @@ fn create(
                     clock::now().0.saturating_add_unsigned(limits.lifetime_seconds.saturating_mul(1_000));
                 container.set("expirationTime", Value::Datetime(Timestamp(end)));
             }
-            if is_target && limits.instances_max > 0 {
-                container.set(
-                    "maxNrOfInstances",
-                    Value::Long(limits.instances_max.try_into().unwrap_or(i64::MAX)),
-                );
+            for (attribute, max) in
+                [("maxNrOfInstances", limits.instances_max), ("maxByteSize", limits.bytes_max)]
+            {
+                if is_target && max > 0 {
+                    container.set(attribute, Value::Long(max.try_into().unwrap_or(i64::MAX)));
+                }
             }
             container
         }

@@ -76,7 +76,8 @@ impl DeviceSecrets {
             .inspect_err(|_| tracing::error!(device, "cannot decrypt a stored key"))?;
         let secret = v1::DeviceSecret::decode(plain.as_slice())
             .map_err(banyan_proto::convert::ConversionError::from)?;
-        Ok(v1::AccountSecret { secret: Some(secret), digest: sealed.digest })
+        let hash = secret.hash.clone();
+        Ok(v1::AccountSecret { secret: hash.is_empty().then_some(secret), digest: sealed.digest, hash })
     }
 }
 
@@ -87,7 +88,11 @@ mod tests {
     #[test]
     fn a_secret_opens_only_for_its_device_and_with_its_data_key() {
         let [ours, theirs] = [1, 2].map(|byte| DeviceSecrets::new(&Secret::new([byte; 32])));
-        let secret = v1::DeviceSecret { password: "correct horse".to_owned(), key: vec![7; 16].into() };
+        let secret = v1::DeviceSecret {
+            password: "correct horse".to_owned(),
+            key: vec![7; 16].into(),
+            hash: String::new(),
+        };
         let sealed = ours.seal("a", &secret).unwrap();
         assert!(!sealed.sealed.windows(5).any(|five| five == b"horse"));
         assert_eq!(ours.open("a", sealed.clone()).unwrap().secret, Some(secret.clone()));

@@ -74,6 +74,15 @@ impl Limits {
             || self.due(since).is_some_and(|due| due <= now)
     }
 
+    /// Returns true if the limits can evict an instance that these other limits would keep.
+    pub(super) fn are_below(&self, (count, bytes, seconds): (u64, u64, u64), now: Timestamp) -> bool {
+        self.count.is_some_and(|max| max < count)
+            || self.bytes.is_some_and(|max| max < bytes)
+            || self
+                .due(now)
+                .is_some_and(|due| due.0 < now.0.saturating_add_unsigned(seconds.saturating_mul(1_000)))
+    }
+
     pub(super) fn exceeded_by(&self, state: &InstancesState) -> bool {
         self.count.is_some_and(|max| state.count > max) || self.bytes.is_some_and(|max| state.bytes > max)
     }

@@ -60,6 +60,20 @@ pub fn remove_if_unused<V: TreeView>(
     Ok(None)
 }
 
+/// Returns true if a container keeps fewer instances, fewer bytes or fewer seconds of them than given.
+///
+/// # Errors
+/// This replica cannot read its own state and must stop.
+pub fn keeps_less<V: TreeView>(
+    transaction: &Transaction<'_, V>,
+    path: &Path,
+    limits: (u64, u64, u64),
+) -> Result<bool, V::Error> {
+    let writer = &transaction.writer;
+    let is_below = |container: &Resource| Limits::of(&container.representation).are_below(limits, writer.at);
+    Ok(writer.tree().inspect(path, is_below)?.unwrap_or(false))
+}
+
 /// Returns when an instance that arrives now would expire; `None` if the container has no age limit.
 ///
 /// # Errors

@@ -41,6 +41,8 @@ pub enum DisconnectReason {
     AdministrativeAction = 0x98,
     /// The server cannot serve the client now.
     ServerBusy = 0x89,
+    /// The client has sent a packet that is not allowed now.
+    ProtocolError = PROTOCOL_ERROR,
     /// Any other reason.
     ImplementationSpecific = IMPLEMENTATION_SPECIFIC_ERROR,
 }

@@ -4,7 +4,7 @@ use super::Publication;
 use bytes::Bytes;
 use std::{fmt, num::NonZeroU16, time::Duration};
 
-/// Maximum session expiry interval. It also applies to MQTT 3 clients, which cannot specify one.
+/// The default for the maximum session expiry interval. It also applies to MQTT 3 clients, which cannot specify one.
 pub const SESSION_EXPIRY_MAX: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
 /// MQTT versions.
@@ -31,7 +31,7 @@ pub struct Connect {
     pub password: Option<Bytes>,
     /// True if the client wants a new session.
     pub is_clean: bool,
-    /// How long the session persists without a connection, at most [`SESSION_EXPIRY_MAX`]. With zero, it ends with the
+    /// How long the session persists without a connection, at most the server's maximum. With zero, it ends with the
     /// connection.
     pub session_expiry: Duration,
     /// `None` disables the keep-alive timeout.
@@ -110,9 +110,16 @@ pub(super) struct Dialect {
     pub(super) wants_reasons: bool,
     /// The Session Expiry Interval as requested.
     pub(super) session_expiry_seconds: u32,
+    /// The longest interval that the server grants.
+    pub(super) session_expiry_max: Duration,
 }
 
 impl Dialect {
+    /// Returns the session expiry interval that the server grants for a request.
+    pub(super) fn granted_expiry(&self, seconds: u32) -> Duration {
+        Duration::from_secs(seconds.into()).min(self.session_expiry_max)
+    }
+
     pub(super) fn is_v5(&self) -> bool {
         self.version == Version::V5
     }

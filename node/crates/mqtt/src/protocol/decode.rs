@@ -7,7 +7,7 @@ mod subscribe;
 pub(super) use connect::connect;
 
 use super::{
-    Fault, Packet, SESSION_EXPIRY_MAX, Version,
+    Fault, Packet, Version,
     aliases::Aliases,
     code,
     connect::Dialect,
@@ -16,7 +16,7 @@ use super::{
     reader::Reader,
 };
 use bytes::{Buf, BytesMut};
-use std::{num::NonZeroU16, time::Duration};
+use std::num::NonZeroU16;
 
 /// Decodes and removes the complete packet at the start of `input`, which follows the CONNECT.
 pub(super) fn packet(
@@ -103,9 +103,8 @@ fn disconnect(body: &mut Reader<'_>, dialect: &Dialect) -> Result<Packet, Fault>
     if dialect.session_expiry_seconds == 0 && seconds.is_some_and(|seconds| seconds > 0) {
         return Err(Fault::protocol("a DISCONNECT must not raise a session expiry interval of 0"));
     }
-    Ok(Packet::Disconnect { wants_will: code != code::SUCCESS, session_expiry: seconds.map(session_expiry) })
-}
-
-fn session_expiry(seconds: u32) -> Duration {
-    Duration::from_secs(seconds.into()).min(SESSION_EXPIRY_MAX)
+    Ok(Packet::Disconnect {
+        wants_will: code != code::SUCCESS,
+        session_expiry: seconds.map(|seconds| dialect.granted_expiry(seconds)),
+    })
 }

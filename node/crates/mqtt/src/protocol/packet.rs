@@ -47,7 +47,7 @@ pub enum Packet {
     Disconnect {
         /// True unless the reason is a normal disconnection.
         wants_will: bool,
-        /// A new session expiry interval, at most [`SESSION_EXPIRY_MAX`](super::SESSION_EXPIRY_MAX).
+        /// A new session expiry interval, at most the server's maximum.
         session_expiry: Option<Duration>,
     },
 }

@@ -5,7 +5,7 @@
 
 use super::{
     Accept, DisconnectReason, Fault, Limits, LoginRefusal, MessageRefusal, Outgoing, Packet,
-    SubscriptionAnswer, Version,
+    SESSION_EXPIRY_MAX, SubscriptionAnswer, Version,
     aliases::Aliases,
     code,
     connect::Dialect,
@@ -31,6 +31,7 @@ const OUTPUT_MAX: usize = 16 << 10;
 /// The packet layer of a connection, from its first byte.
 pub struct Wire {
     limits: Limits,
+    session_expiry_max: Duration,
     stage: Stage,
     /// `None` until the client has sent a CONNECT with a supported version.
     dialect: Option<Dialect>,
@@ -64,6 +65,7 @@ impl Wire {
     pub fn new(limits: Limits, now: Instant) -> Wire {
         Wire {
             limits,
+            session_expiry_max: SESSION_EXPIRY_MAX,
             stage: Stage::BeforeConnack,
             dialect: None,
             fault: None,
@@ -76,6 +78,11 @@ impl Wire {
             has_new_input: false,
             is_busy: false,
         }
+    }
+
+    /// Sets the longest session expiry interval that the server grants.
+    pub(crate) fn with_session_expiry_max(self, session_expiry_max: Duration) -> Wire {
+        Wire { session_expiry_max, ..self }
     }
 
     /// Returns the input buffer, with spare capacity for a read. The capacity is small while the client is idle, and grows
@@ -176,7 +183,12 @@ impl Wire {
         let packet = if let Some(dialect) = &self.dialect {
             decode::packet(header, &mut self.input, dialect, &mut self.aliases)?
         } else {
-            let connect = decode::connect(header, &self.input[header.length..length], &mut self.dialect)?;
+            let connect = decode::connect(
+                header,
+                &self.input[header.length..length],
+                &mut self.dialect,
+                self.session_expiry_max,
+            )?;
             self.input.advance(length);
             self.silence_max = connect.keep_alive.map(|keep_alive| keep_alive * 3 / 2);
             Packet::Connect(Box::new(connect))

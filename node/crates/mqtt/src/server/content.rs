@@ -110,6 +110,12 @@ impl Classifier {
         if !has_readings {
             return Classification::untimed(content_type, "");
         }
+        if content_type == "application/json" && json_times::is_owntracks(payload) {
+            let parsed = Classification::parse(content_type, banyan_codec::internal::OWNTRACKS, payload);
+            if parsed.span.is_some() {
+                return parsed;
+            }
+        }
         if may_have_times(content_type, payload) {
             return Classification::parse(content_type, content_type, payload);
         }

@@ -19,7 +19,7 @@ use super::{
 };
 use banyan_broker::{Position, Slots};
 use banyan_client::Client;
-use banyan_model::{Entity, path::Slot, placement::NodeId};
+use banyan_model::{path::Slot, placement::NodeId};
 use banyan_net::{FairQueue, TenantMemory};
 use banyan_proto::v1::{self, feed_event::Kind as Event, feed_request::Kind as Request};
 use connections::{Connections, UNCONFIRMED_MAX};
@@ -210,12 +210,11 @@ impl Registration {
     /// Adds or changes subscriptions. The receiver gets the position after which their new messages reach the inbox.
     pub(super) fn subscribe(
         &self,
-        owner: &Entity,
         subscriptions: &[Arc<ActiveSubscription>],
         start: Start,
     ) -> (Vec<Handle>, oneshot::Receiver<Position>) {
         let State { shards, filters, .. } = &mut *self.feeds.state.lock();
-        filters.subscribe(shards, (self.serial, &self.inbox), owner, subscriptions, start)
+        filters.subscribe(shards, (self.serial, &self.inbox), subscriptions, start)
     }
 
     /// Makes the connection a member of a shared subscription's group.

@@ -23,6 +23,8 @@ pub(super) struct AuthenticatedClient {
     pub(super) link: Link,
     pub(super) connect: Connect,
     pub(super) entity: Entity,
+    /// For a member of a space, its incarnation in the registry.
+    pub(super) incarnation: i64,
     /// The user name, if its password was verified.
     pub(super) user: Option<String>,
     pub(super) credential: CredentialWatch,
@@ -55,7 +57,7 @@ pub(super) async fn log_in(
     // On timeout no CONNACK is sent, because some clients never reconnect after "server unavailable".
     let (cluster, client) = timeout(IDENTIFY_TIMEOUT, identifying).await.ok()??;
     match client {
-        Ok((Authentication { client, .. }, _)) if ConnectionSlot::current().is_displaced() => {
+        Ok((Authentication { client, .. }, ..)) if ConnectionSlot::current().is_displaced() => {
             service.metrics.refusals.add(
                 &client.entity.0,
                 &connect.client_id,
@@ -67,9 +69,15 @@ pub(super) async fn log_in(
             link.end().await;
             None
         }
-        Ok((Authentication { client, user, .. }, credential)) => {
-            Some(AuthenticatedClient { link, connect, entity: client.entity, user, credential, cluster })
-        }
+        Ok((Authentication { client, user, .. }, credential, incarnation)) => Some(AuthenticatedClient {
+            link,
+            connect,
+            entity: client.entity,
+            incarnation,
+            user,
+            credential,
+            cluster,
+        }),
         Err(refusal) => {
             // Without a password, the user name may be a token.
             let user = connect.user.as_deref().filter(|_| connect.password.is_some()).unwrap_or_default();
@@ -130,31 +138,63 @@ async fn identify(
     peer: &Peer,
     connect: &Connect,
     half_open: HalfOpen,
-) -> (Arc<Cluster>, Result<(Authentication, CredentialWatch), LoginRefusal>) {
+) -> (Arc<Cluster>, Result<(Authentication, CredentialWatch, i64), LoginRefusal>) {
     // Counted before the credential is checked, so that failed logins count too. Until then the connection is half open,
     // which limits the number of logins that one source can have waiting.
     service.guard.wait_source(peer.address).await;
     drop(half_open);
     let cluster = Arc::clone(service.cluster.wait().await);
-    let operator = cluster.is_open.then_some(&cluster.scl);
     loop {
-        match mqtt::authenticate(
-            &cluster.identity,
-            peer,
-            connect.user.as_deref(),
-            connect.password.as_deref(),
-            operator,
-        )
-        .await
-        {
+        match authenticate(service, &cluster, peer, connect).await {
             Ok(client) => {
                 let credential = service.guard.watch(&client.credential);
-                // Looking for the client's session is a request to the cluster.
-                service.guard.wait_entity(&cluster.scl, &client.client.entity).await;
-                return (cluster, Ok((client, credential)));
+                let entity = &client.client.entity;
+                if let Some(incarnation) = incarnation(&cluster, entity).await {
+                    // Looking for the client's session is a request to the cluster.
+                    service.guard.wait_entity(&cluster.scl, entity).await;
+                    return (cluster, Ok((client, credential, incarnation)));
+                }
             }
             Err(Some(refusal)) => return (cluster, Err(refusal)),
-            Err(None) => sleep(IDENTIFY_RETRY_DELAY).await,
+            Err(None) => {}
+        }
+        sleep(IDENTIFY_RETRY_DELAY).await;
+    }
+}
+
+async fn authenticate(
+    service: &Service,
+    cluster: &Cluster,
+    peer: &Peer,
+    connect: &Connect,
+) -> Result<Authentication, Option<LoginRefusal>> {
+    let operator = cluster.is_open.then_some(&cluster.scl);
+    if service.certificate_decides && !peer.certificates.is_empty() {
+        match mqtt::authenticate(&cluster.identity, peer, None, None, operator).await {
+            // The certificate identifies no one.
+            Err(Some(LoginRefusal::Credentials(_))) if connect.password.is_some() => {}
+            outcome => return outcome,
         }
     }
+    mqtt::authenticate(
+        &cluster.identity,
+        peer,
+        connect.user.as_deref(),
+        connect.password.as_deref(),
+        operator,
+    )
+    .await
+}
+
+/// Returns 0 for a client whose sessions are in its own application, and therefore deleted with it. Returns `None` if the
+/// cluster does not respond.
+async fn incarnation(cluster: &Cluster, entity: &Entity) -> Option<i64> {
+    let Some(member) = cluster.scl.local_path(&entity.0).filter(|path| cluster.topics.is_confined(path))
+    else {
+        return Some(0);
+    };
+    let account = cluster.guard.accounts().at(&member).await;
+    let account =
+        account.inspect_err(|failure| debug!(%failure, "failed to look up a member of a space")).ok()?;
+    Some(account.map_or(0, |account| account.incarnation()))
 }

@@ -60,7 +60,10 @@ pub(super) async fn serve(service: Arc<Service>, channel: Arc<dyn Channel>, new:
         Ok(Err(failure)) => return debug!(%address, %failure, "MQTT transport handshake failed"),
         Err(_) => return debug!(%address, "MQTT transport handshake timed out"),
     };
-    let link = Link::new(stream, Wire::new(service.limits, Instant::now()));
+    let link = Link::new(
+        stream,
+        Wire::new(service.limits, Instant::now()).with_session_expiry_max(service.session_expiry_max),
+    );
     // Boxed, so that an idle connection uses no memory for these futures.
     let Some(client) = Box::pin(log_in(&service, link, &peer, half_open)).await else { return };
     let Some(mut session) = Box::pin(start::start(&service, client, peer.address, options)).await else {
@@ -105,7 +108,7 @@ enum Ending {
     Broken,
     /// The server closes the connection, with the reason for an MQTT 5 client.
     Closed(DisconnectReason, &'static str),
-    /// The client has lost its access. Nothing more is stored for it, not even its will.
+    /// The client has lost its access. Nothing more is stored for it, and its will only if its credential has expired.
     Revoked(&'static str),
     /// Like `Closed`, but the connection may no longer write.
     Fenced(DisconnectReason),
@@ -185,6 +188,7 @@ impl Session {
         if let Some(dismissal) = self.feed.inbox.watch(context) {
             return Err(dismissal.into());
         }
+        self.refresh_acl()?;
         let mut has_progressed = self.receive(context, now)?;
         has_progressed |= self.execute(context)?;
         has_progressed |= self.deliver(context, now);
@@ -198,7 +202,7 @@ impl Session {
     fn receive(&mut self, context: &mut Context<'_>, now: Instant) -> Step {
         let mut has_progressed = false;
         let reading = loop {
-            if self.requests.is_full(self.service.limits.in_flight_max)
+            if self.requests.is_full(self.service.limits.in_flight_max, now)
                 || !self.link.wire.has_room_for_responses()
             {
                 break Reading::Full;
@@ -208,7 +212,9 @@ impl Session {
                 self.share = Share::default();
                 break Reading::Open;
             }
-            if self.feed.inbox.memory.grow(&mut self.share, self.link.wire.unread()).is_err() {
+            let is_stalled = self.requests.len() >= usize::from(self.service.limits.in_flight_max.get());
+            let bytes = self.link.wire.unread() + usize::from(is_stalled) * requests::STALLED_REQUEST_BYTES;
+            if self.feed.inbox.memory.grow(&mut self.share, bytes).is_err() {
                 break Reading::WithoutMemory;
             }
             match self.link.wire.read(now) {
@@ -257,10 +263,10 @@ impl Session {
             Packet::Unsubscribe { id, filters } => {
                 self.requests.push(Request::Unsubscribe(id, filters, std::mem::take(&mut self.share)))
             }
-            Packet::PubAck(id) => self.acknowledged(id, window::Ack::Done),
-            Packet::PubRec { id, is_rejected: false } => self.acknowledged(id, window::Ack::Received),
-            Packet::PubRec { id, is_rejected: true } => self.acknowledged(id, window::Ack::Rejected),
-            Packet::PubComp(id) => self.acknowledged(id, window::Ack::Completed),
+            Packet::PubAck(id) => self.acknowledged(id, window::Ack::Done)?,
+            Packet::PubRec { id, is_rejected: false } => self.acknowledged(id, window::Ack::Received)?,
+            Packet::PubRec { id, is_rejected: true } => self.acknowledged(id, window::Ack::Rejected)?,
+            Packet::PubComp(id) => self.acknowledged(id, window::Ack::Completed)?,
             Packet::PingRequest => self.link.wire.pingresp(),
             Packet::Disconnect { wants_will, session_expiry } => {
                 self.store.expiry = session_expiry.unwrap_or(self.store.expiry);
@@ -282,7 +288,8 @@ impl Session {
         }
         let memory = (self.reading == Reading::WithoutMemory || self.outgoing.memory.is_wanted())
             .then(|| now + MEMORY_RETRY_DELAY);
-        let deadlines = [lost_at, memory, self.store.deadline(), self.subscriptions.system_at];
+        let stall = self.requests.stalls_at().filter(|_| self.reading == Reading::Full);
+        let deadlines = [lost_at, memory, stall, self.store.deadline(), self.subscriptions.system_at];
         let Some(deadline) = deadlines.into_iter().flatten().filter(|deadline| *deadline > now).min() else {
             return Ok(false);
         };

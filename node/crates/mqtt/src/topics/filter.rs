@@ -4,7 +4,7 @@
 //! maps to the container, the rule's topic is used, because devices know that one.
 
 use super::{
-    APPLICATIONS, SHARED, SYSTEM, check_text,
+    APPLICATIONS, QUEUE, SHARED, SYSTEM, check_text,
     escape::shorten,
     levels::{LevelFilter, first_level},
     namespace::{Namespace, absolute_topic},
@@ -27,7 +27,11 @@ pub struct Filter {
 impl Filter {
     pub(super) fn new(namespace: &Arc<Namespace>, text: &str) -> Result<Filter, &'static str> {
         check_text(text)?;
-        let (share, text) = split_share(text)?;
+        let (share, text) = match text.split_once('/') {
+            Some((QUEUE, filter)) if namespace.rules.has_emqx_topics => shared(QUEUE, filter)?,
+            _ => split_share(text)?,
+        };
+        namespace.rules.check_supported(text)?;
         let levels = LevelFilter::parse(text).map_err(|error| error.why)?;
         let patterns = if first_level(text) == SYSTEM {
             Vec::new()
@@ -39,6 +43,11 @@ impl Filter {
         };
         let namespace = Arc::clone(namespace);
         Ok(Filter { namespace, share: share.map(Box::from), levels, patterns: patterns.into() })
+    }
+
+    /// Returns the entity whose topics the filter selects.
+    pub(crate) fn owner(&self) -> &Entity {
+        &self.namespace.owner
     }
 
     /// Returns the name of the group, if the subscription is shared.
@@ -123,11 +132,15 @@ fn split_share(text: &str) -> Result<(Option<&str>, &str), &'static str> {
     match (parts.next(), parts.next()) {
         (None | Some(""), _) | (_, None | Some("")) => Err("must have the form $share/<group>/<filter>"),
         (Some(group), _) if group.contains(['+', '#']) => Err("the name of a group must not contain + or #"),
-        (_, Some(filter)) if matches!(first_level(filter), SYSTEM | SHARED) => {
-            Err("$SYS and $share cannot be part of a shared subscription")
-        }
-        (group, Some(filter)) => Ok((group, filter)),
+        (Some(group), Some(filter)) => shared(group, filter),
     }
+}
+
+fn shared<'a>(group: &'a str, filter: &'a str) -> Result<(Option<&'a str>, &'a str), &'static str> {
+    if matches!(first_level(filter), SYSTEM | SHARED) {
+        return Err("$SYS and $share cannot be part of a shared subscription");
+    }
+    Ok((Some(group), filter))
 }
 
 /// Returns the patterns of a wildcard filter, including those of the topics that rules rename.

@@ -3,6 +3,7 @@
 use super::{
     APPLICATIONS, Destination, Rules, SHARED, SYSTEM,
     escape::{Location, Position, unescape},
+    is_registry_topic,
     levels::first_level,
     rename::Rename,
     space::Space,
@@ -130,7 +131,9 @@ impl Namespace {
                 containers(nested)
             }
             (Scope::Space(space), "applications", Some((subtree, nested))) => {
-                containers(nested).filter(|topic| space.application(space.partition(topic)) == subtree)
+                containers(nested).filter(|topic| {
+                    !is_registry_topic(topic) && space.application(space.partition(topic)) == subtree
+                })
             }
             _ => None,
         };

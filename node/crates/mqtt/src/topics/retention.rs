@@ -6,9 +6,11 @@ use banyan_edge_core::config::ConfigError;
 
 const SECONDS_PER_DAY: u64 = 24 * 60 * 60;
 /// Only the latest birth message is served under `$sparkplug`, and the original has the readings.
-const CERTIFICATES: Retention = Retention { instances_max: 1, age_seconds_max: 0, has_readings: false };
+const CERTIFICATES: Retention =
+    Retention { instances_max: 1, age_seconds_max: 0, bytes_max: 0, has_readings: false };
 /// The aliases in Sparkplug data are resolved with the latest birth message, which can be much older.
-const BIRTHS: Retention = Retention { instances_max: 1_000, age_seconds_max: 0, has_readings: true };
+const BIRTHS: Retention =
+    Retention { instances_max: 1_000, age_seconds_max: 0, bytes_max: 0, has_readings: true };
 /// Number of instances of a topic in `mqtt.ignored_topics`.
 const IGNORED_INSTANCES_MAX: u64 = 10;
 
@@ -19,6 +21,8 @@ pub struct Retention {
     pub instances_max: u64,
     /// Maximum age of an instance. With 0, only the limit of the cluster's policy applies.
     pub age_seconds_max: u64,
+    /// Maximum size of the instances. With 0, only the limit of the cluster's policy applies.
+    pub bytes_max: u64,
     /// True if queries for readings include the message.
     pub has_readings: bool,
 }
@@ -41,13 +45,22 @@ impl RetentionRules {
         for rule in &settings.keep {
             let retention = Retention {
                 instances_max: rule.instances_max.map_or(0, u64::from),
-                age_seconds_max: rule.age_days_max.map_or(age_seconds_max, seconds),
+                age_seconds_max: rule
+                    .age_seconds_max
+                    .map(u64::from)
+                    .or(rule.age_days_max.map(seconds))
+                    .unwrap_or(age_seconds_max),
+                bytes_max: rule.bytes_max.unwrap_or(0),
                 has_readings: rule.readings.unwrap_or(true),
             };
             rules.push((parse("mqtt.keep.topics", &rule.topics)?, retention));
         }
-        let ignored =
-            Retention { instances_max: IGNORED_INSTANCES_MAX, age_seconds_max, has_readings: false };
+        let ignored = Retention {
+            instances_max: IGNORED_INSTANCES_MAX,
+            age_seconds_max,
+            bytes_max: 0,
+            has_readings: false,
+        };
         for filter in &settings.ignored_topics {
             rules.push((parse("mqtt.ignored_topics", filter)?, ignored));
         }
@@ -56,7 +69,7 @@ impl RetentionRules {
                 rules.push((LevelFilter::parse(&format!("{prefix}{filter}"))?, BIRTHS));
             }
         }
-        let other_topics = Retention { instances_max: 0, age_seconds_max, has_readings: true };
+        let other_topics = Retention { instances_max: 0, age_seconds_max, bytes_max: 0, has_readings: true };
         Ok(RetentionRules { rules, other_topics })
     }
 

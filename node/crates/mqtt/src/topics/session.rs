@@ -15,6 +15,12 @@ pub(super) fn container(home: &Path, guest: Option<&str>, client_id: &str) -> Pa
     Path::from_segments([home.segments(), &below, &[name(guest, client_id)]].concat())
 }
 
+/// Returns the `guest` for a member of a space. A device that is added again after its deletion has another `incarnation`,
+/// and therefore resumes none of the earlier sessions. No name contains a slash.
+pub(super) fn member(name: &str, incarnation: i64) -> String {
+    if incarnation == 0 { name.to_owned() } else { format!("{name}/{incarnation}") }
+}
+
 fn name(guest: Option<&str>, client_id: &str) -> String {
     // This is the name that 0.3.0 chose. Each `%` in it is followed by `2`, so it never equals a hashed name.
     let mut name = client_id.replace('%', "%25").replace('/', "%2F");

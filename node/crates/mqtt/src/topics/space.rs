@@ -1,12 +1,11 @@
 //! The spaces of `[[mqtt.spaces]]`: topics that many logins share.
 
-use super::{acl::Acl, escape::Position, invalid_setting};
+use super::{current_acl::SpaceAcl, escape::Position, invalid_setting};
 use crate::{config::TopicSpace, protocol::string};
 use banyan_edge_core::config::ConfigError;
 use banyan_model::path::SEGMENT_BYTES_MAX;
 use std::{
     collections::{HashMap, HashSet},
-    fs,
     sync::Arc,
 };
 use xxhash_rust::xxh3::xxh3_64;
@@ -26,7 +25,7 @@ pub(super) struct Spaces {
 pub(super) struct Space {
     /// The name of the application that owns the topics.
     pub(super) root: String,
-    pub(super) acl: Option<Acl>,
+    pub(super) acl: Option<SpaceAcl>,
     member_names: HashSet<String>,
     /// The entries of `members` that contain `*`.
     member_wildcards: Vec<String>,
@@ -49,6 +48,10 @@ impl Spaces {
         }
         let roots = spaces.iter().enumerate().map(|(index, space)| (space.root.clone(), index)).collect();
         Ok(Spaces { spaces, roots })
+    }
+
+    pub(super) fn acls(&self) -> impl Iterator<Item = &SpaceAcl> {
+        self.spaces.iter().filter_map(|space| space.acl.as_ref())
     }
 
     /// Returns the space of an application. A root belongs to its own space, even if an earlier space lists it.
@@ -86,16 +89,7 @@ impl Space {
             let why = "must be the name of an application, such as \"plug1\" or \"plug*\"";
             return Err(invalid_setting("mqtt.spaces.members", member, why));
         }
-        let acl = match (&settings.acl_file, &settings.acl) {
-            (Some(_), Some(_)) => return Err(invalid("set either acl_file or acl, not both")),
-            (Some(file), None) => {
-                let text = fs::read_to_string(file)
-                    .map_err(|source| ConfigError::Read { file: file.clone(), source })?;
-                Some(Acl::parse(&text).map_err(|why| ConfigError::Parse { file: file.clone(), why })?)
-            }
-            (None, Some(text)) => Some(Acl::parse(text).map_err(|why| invalid(&format!("acl, line {why}")))?),
-            (None, None) => None,
-        };
+        let acl = SpaceAcl::new(settings)?;
         let (member_wildcards, names): (Vec<_>, Vec<_>) =
             settings.members.iter().cloned().partition(|member| member.contains('*'));
         let member_names = names.into_iter().collect();

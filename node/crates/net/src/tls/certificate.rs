@@ -6,12 +6,16 @@
 use aws_lc_rs::digest;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
 use x509_parser::{
+    asn1_rs::Header,
     certificate::X509Certificate,
     extensions::GeneralName,
     nom,
     prelude::{FromDer, X509Error},
     revocation_list::CertificateRevocationList,
 };
+
+/// The ASN.1 tag of a certificate's version, which version 1 omits.
+const VERSION_TAG: u8 = 0xA0;
 
 /// A verified certificate that cannot be parsed.
 #[derive(Debug, thiserror::Error)]
@@ -85,7 +89,7 @@ pub fn sha256(certificate: &CertificateDer<'_>) -> [u8; 32] {
 /// The issuer and serial number, which identify a certificate in a revocation list.
 #[derive(PartialEq, Eq, Hash, Debug)]
 pub(super) struct CertificateId {
-    issuer: Vec<u8>,
+    pub(super) issuer: Vec<u8>,
     serial: Vec<u8>,
 }
 
@@ -95,6 +99,24 @@ pub(super) fn id(certificate: &CertificateDer<'_>) -> Result<CertificateId, Cert
         issuer: certificate.issuer().as_raw().to_vec(),
         serial: certificate.raw_serial().to_vec(),
     })
+}
+
+/// Returns the public key of a certificate if it is X.509 version 1: as SubjectPublicKeyInfo, and by itself.
+pub(super) fn version_1_key(certificate: &CertificateDer<'_>) -> Option<(Vec<u8>, Vec<u8>)> {
+    // The later versions start their signed part with the tag of the version, so they need not be parsed.
+    let (whole, _) = Header::from_der(certificate).ok()?;
+    let (signed, _) = Header::from_der(whole).ok()?;
+    if signed.first() == Some(&VERSION_TAG) {
+        return None;
+    }
+    let certificate = parse(certificate).ok()?;
+    let key = certificate.public_key();
+    Some((key.raw.to_vec(), key.subject_public_key.data.to_vec()))
+}
+
+/// Returns the issuer of a revocation list.
+pub(super) fn issuer_of(list: &CertificateRevocationListDer<'_>) -> Result<Vec<u8>, CertificateError> {
+    Ok(CertificateRevocationList::from_der(list).map_err(unreadable)?.1.issuer().as_raw().to_vec())
 }
 
 /// Returns the certificates in a revocation list.

@@ -2,7 +2,7 @@
 //! key. The client's chain is verified by the same code as on other listeners.
 
 use super::{
-    ClientAuth, ClientFiles, KeyFiles, TlsError, certificates, key, reloading::ReloadingFiles, server,
+    ClientFiles, ClientPolicy, KeyFiles, TlsError, certificates, key, reloading::ReloadingFiles, server,
     verifier,
 };
 use openssl::{
@@ -36,8 +36,8 @@ impl DtlsFiles {
     ///
     /// # Errors
     /// [`TlsError`].
-    pub fn read(keys: KeyFiles, clients: ClientFiles) -> Result<DtlsFiles, TlsError> {
-        ReloadingFiles::read(keys, Some(clients), read).map(DtlsFiles)
+    pub fn read(keys: KeyFiles, clients: ClientFiles, policy: ClientPolicy) -> Result<DtlsFiles, TlsError> {
+        ReloadingFiles::read(keys, Some(clients), policy, read).map(DtlsFiles)
     }
 
     /// Returns the current contents. The pointer stays the same until a file changes.
@@ -73,7 +73,11 @@ impl DtlsCertificates {
     }
 }
 
-fn read(keys: &KeyFiles, clients: Option<&ClientFiles>) -> Result<Arc<DtlsCertificates>, TlsError> {
+fn read(
+    keys: &KeyFiles,
+    clients: Option<&ClientFiles>,
+    policy: ClientPolicy,
+) -> Result<Arc<DtlsCertificates>, TlsError> {
     // The same checks, with the same errors, as for other listeners.
     server(keys, None)?;
     let invalid = |why: String| TlsError::Parameters(rustls::Error::General(why));
@@ -89,6 +93,6 @@ fn read(keys: &KeyFiles, clients: Option<&ClientFiles>) -> Result<Arc<DtlsCertif
         leaf: parse(&chain[0])?,
         intermediates: chain[1..].iter().map(parse).collect::<Result<_, _>>()?,
         key,
-        verifier: verifier(clients.expect("`DtlsFiles::read` requires them"), ClientAuth::Required)?,
+        verifier: verifier(clients.expect("`DtlsFiles::read` requires them"), policy)?,
     }))
 }

@@ -5,7 +5,7 @@
 //! are verified by the same code as on other listeners; OpenSSL checks only that the client has the private key.
 
 use super::{
-    ClientAuth, ClientFiles, KeyFiles, TlsError, openssl_context, reloading::ReloadingFiles, server,
+    ClientFiles, ClientPolicy, KeyFiles, TlsError, openssl_context, reloading::ReloadingFiles, server,
     verifier as verifier_of,
 };
 use crate::{AcceptFuture, Channel, Peer, Stream};
@@ -47,8 +47,7 @@ impl OldSuites {
     /// # Errors
     /// [`TlsError`].
     pub fn read(keys: KeyFiles, clients: Option<ClientFiles>) -> Result<OldSuites, TlsError> {
-        ReloadingFiles::read(keys, clients, |keys, clients| read(keys, clients, ClientAuth::Required))
-            .map(OldSuites)
+        old_suites_server(keys, clients, ClientPolicy::default())
     }
 
     /// Reads the files of a listener that also accepts clients without a certificate.
@@ -59,8 +58,7 @@ impl OldSuites {
         keys: KeyFiles,
         clients: Option<ClientFiles>,
     ) -> Result<OldSuites, TlsError> {
-        ReloadingFiles::read(keys, clients, |keys, clients| read(keys, clients, ClientAuth::Optional))
-            .map(OldSuites)
+        old_suites_server(keys, clients, ClientPolicy::OPTIONAL)
     }
 
     async fn handshake(&self, socket: TcpStream, address: SocketAddr) -> io::Result<(Box<dyn Stream>, Peer)> {
@@ -88,13 +86,25 @@ impl OldSuites {
     }
 }
 
+/// Like [`OldSuites::read`], with options for client certificates.
+///
+/// # Errors
+/// [`TlsError`].
+pub fn old_suites_server(
+    keys: KeyFiles,
+    clients: Option<ClientFiles>,
+    policy: ClientPolicy,
+) -> Result<OldSuites, TlsError> {
+    ReloadingFiles::read(keys, clients, policy, read).map(OldSuites)
+}
+
 impl Channel for OldSuites {
     fn accept(&self, socket: TcpStream, address: SocketAddr) -> AcceptFuture<'_> {
         Box::pin(self.handshake(socket, address))
     }
 }
 
-fn read(keys: &KeyFiles, clients: Option<&ClientFiles>, auth: ClientAuth) -> Result<Arc<Server>, TlsError> {
+fn read(keys: &KeyFiles, clients: Option<&ClientFiles>, auth: ClientPolicy) -> Result<Arc<Server>, TlsError> {
     // The same checks, with the same errors, as for other listeners.
     server(keys, clients)?;
     let verifier = clients.map(|clients| verifier_of(clients, auth)).transpose()?;
@@ -106,7 +116,7 @@ fn read(keys: &KeyFiles, clients: Option<&ClientFiles>, auth: ClientAuth) -> Res
 fn context(
     keys: &KeyFiles,
     clients: Option<&ClientFiles>,
-    auth: ClientAuth,
+    auth: ClientPolicy,
 ) -> Result<SslContext, ErrorStack> {
     // The context disables resumption, so every client presents its certificate, which may have been revoked.
     let mut context = openssl_context::context(SslMethod::tls_server())?;
@@ -121,7 +131,7 @@ fn context(
     if let Some(clients) = clients {
         context.set_client_ca_list(X509Name::load_client_ca_file(&clients.roots)?);
         let mut mode = SslVerifyMode::PEER;
-        mode.set(SslVerifyMode::FAIL_IF_NO_PEER_CERT, auth == ClientAuth::Required);
+        mode.set(SslVerifyMode::FAIL_IF_NO_PEER_CERT, !auth.is_optional);
         context.set_verify_callback(mode, |_, _| true);
     }
     Ok(context.build())

@@ -7,10 +7,10 @@
 //! would not be checked against the new revocation lists.
 
 use super::{
-    ClientAuth, ClientFiles, KeyFiles, ServerConfig, TlsError,
+    ClientFiles, ClientPolicy, KeyFiles, ServerConfig, TlsError,
     certificate::{self, CertificateId},
     revocation::RevocationWatch,
-    revocation_lists, server, server_for,
+    revocation_lists, server_for,
 };
 use parking_lot::Mutex;
 use rustls::{pki_types::pem, server::NoServerSessionStorage};
@@ -37,7 +37,7 @@ impl ReloadingTls {
     /// # Errors
     /// [`TlsError`].
     pub fn read(keys: KeyFiles, clients: Option<ClientFiles>) -> Result<ReloadingTls, TlsError> {
-        ReloadingFiles::read(keys, clients, server).map(ReloadingTls)
+        reloading_server(keys, clients, ClientPolicy::default())
     }
 
     /// Reads the files of a listener that also accepts clients without a certificate. A certificate that a client does
@@ -49,8 +49,7 @@ impl ReloadingTls {
         keys: KeyFiles,
         clients: Option<ClientFiles>,
     ) -> Result<ReloadingTls, TlsError> {
-        ReloadingFiles::read(keys, clients, |keys, clients| server_for(keys, clients, ClientAuth::Optional))
-            .map(ReloadingTls)
+        reloading_server(keys, clients, ClientPolicy::OPTIONAL)
     }
 
     /// Reads the files of a listener that exports keying material from its sessions.
@@ -58,7 +57,7 @@ impl ReloadingTls {
     /// # Errors
     /// [`TlsError`].
     pub fn exporting(keys: KeyFiles, clients: ClientFiles) -> Result<ReloadingTls, TlsError> {
-        ReloadingFiles::read(keys, Some(clients), exporting).map(ReloadingTls)
+        ReloadingFiles::read(keys, Some(clients), ClientPolicy::default(), exporting).map(ReloadingTls)
     }
 
     /// Returns the configuration from the current files.
@@ -71,14 +70,27 @@ impl ReloadingTls {
     }
 }
 
+/// Like [`ReloadingTls::read`], with options for client certificates.
+///
+/// # Errors
+/// [`TlsError`].
+pub fn reloading_server(
+    keys: KeyFiles,
+    clients: Option<ClientFiles>,
+    policy: ClientPolicy,
+) -> Result<ReloadingTls, TlsError> {
+    ReloadingFiles::read(keys, clients, policy, server_for).map(ReloadingTls)
+}
+
 /// Builds a configuration from the files.
-type Make<T> = fn(&KeyFiles, Option<&ClientFiles>) -> Result<Arc<T>, TlsError>;
+type Make<T> = fn(&KeyFiles, Option<&ClientFiles>, ClientPolicy) -> Result<Arc<T>, TlsError>;
 
 /// A configuration that is rebuilt when one of its files changes.
 #[derive(Debug)]
 pub(super) struct ReloadingFiles<T> {
     keys: KeyFiles,
     clients: Option<ClientFiles>,
+    policy: ClientPolicy,
     make: Make<T>,
     last: Mutex<LoadedFiles<T>>,
     /// The revoked certificates, published on every reload.
@@ -100,14 +112,15 @@ impl<T: Send + Sync + 'static> ReloadingFiles<T> {
     pub(super) fn read(
         keys: KeyFiles,
         clients: Option<ClientFiles>,
+        policy: ClientPolicy,
         make: Make<T>,
     ) -> Result<Arc<ReloadingFiles<T>>, TlsError> {
         // Stamps are taken before the files are read: a file that is replaced in between is read again.
         let tried = stamps(&keys, clients.as_ref());
-        let config = make(&keys, clients.as_ref())?;
+        let config = make(&keys, clients.as_ref(), policy)?;
         let last = Mutex::new(LoadedFiles { config, tried });
         let revoked = watch::Sender::default();
-        Ok(Arc::new(ReloadingFiles { keys, clients, make, last, revoked, polling: Once::new() }))
+        Ok(Arc::new(ReloadingFiles { keys, clients, policy, make, last, revoked, polling: Once::new() }))
     }
 
     /// Watches the revocation lists, if there are any. The first call starts the task that polls the files.
@@ -133,7 +146,7 @@ impl<T: Send + Sync + 'static> ReloadingFiles<T> {
     }
 
     fn reload(&self) -> Result<Arc<T>, TlsError> {
-        let config = (self.make)(&self.keys, self.clients.as_ref())?;
+        let config = (self.make)(&self.keys, self.clients.as_ref(), self.policy)?;
         if let Some(file) = self.revocation_file() {
             let mut revoked = HashSet::new();
             for list in revocation_lists(file)? {
@@ -173,8 +186,12 @@ impl<T: Send + Sync + 'static> ReloadingFiles<T> {
 
 /// Returns a configuration that rejects TLS 1.2 without the extended master secret (RFC 7627), because an exported key
 /// is not bound to the handshake without it.
-fn exporting(keys: &KeyFiles, clients: Option<&ClientFiles>) -> Result<Arc<ServerConfig>, TlsError> {
-    let mut config = Arc::unwrap_or_clone(server(keys, clients)?);
+fn exporting(
+    keys: &KeyFiles,
+    clients: Option<&ClientFiles>,
+    policy: ClientPolicy,
+) -> Result<Arc<ServerConfig>, TlsError> {
+    let mut config = Arc::unwrap_or_clone(server_for(keys, clients, policy)?);
     config.require_ems = true;
     // A resumed session would rely on a certificate that may have been revoked meanwhile.
     config.session_storage = Arc::new(NoServerSessionStorage {});

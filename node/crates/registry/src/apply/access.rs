@@ -92,20 +92,25 @@ impl<V: TreeView> Context<'_, V> {
         if before.is_deleted {
             return self.store(Some(&before), before.clone(), None);
         }
-        if delete.entity.is_some() && !device::has_credentials(&before) && !before.is_blocked {
-            self.remove(&before);
-            return Ok(result(RegistryStatus::Changed));
-        }
-        let after = v1::DeviceRecord {
+        let emptied = v1::DeviceRecord {
             name: before.name.clone(),
             protocol: before.protocol.clone(),
             version: before.version,
             created_ms: before.created_ms,
-            is_blocked: true,
-            is_deleted: true,
-            deleted_ms: if delete.records_time { self.now() } else { 0 },
+            deleted_ms: before.deleted_ms,
             ..v1::DeviceRecord::default()
         };
+        if delete.entity.is_some() && !device::has_credentials(&before) && !before.is_blocked {
+            if before.deleted_ms == 0 {
+                self.remove(&before);
+            } else {
+                // Otherwise the next device would inherit the sessions and subscriptions of an earlier one.
+                self.store(Some(&before), emptied, None)?;
+            }
+            return Ok(result(RegistryStatus::Changed));
+        }
+        let deleted_ms = if delete.records_time { self.now() } else { 0 };
+        let after = v1::DeviceRecord { is_blocked: true, is_deleted: true, deleted_ms, ..emptied };
         self.store(Some(&before), after, Some(v1::DeviceNotice { revokes_all: true, ..closing() }))
     }
 }

@@ -4,14 +4,27 @@ use crate::values::{self, is_key_character};
 use banyan_proto::v1::DeviceValue;
 
 /// The fields with their usual headings. If a table has several headings of a field, the first in this list counts.
-const HEADINGS: [(&str, &[&str]); 13] = [
+const HEADINGS: [(&str, &[&str]); 15] = [
     (
         "name",
-        &["name", "devicename", "device", "deviceid", "endpoint", "endpointname", "clientid", "scl", "id"],
+        &[
+            "name",
+            "devicename",
+            "device",
+            "deviceid",
+            "endpoint",
+            "endpointname",
+            "clientid",
+            "scl",
+            "id",
+            "userid",
+        ],
     ),
     ("user", &["user", "username", "login", "identity", "pskidentity", "pskid"]),
     ("identity_hex", &["identityhex", "pskidentityhex", "pskidhex"]),
     ("password", &["password", "passwd", "pass", "pwd"]),
+    ("password_hash", &["passwordhash"]),
+    ("salt", &["salt"]),
     ("key_hex", &["keyhex", "pskhex", "hexkey"]),
     ("certificate", &["certificate", "commonname", "cn"]),
     ("token", &["token", "accesstoken"]),

@@ -4,7 +4,7 @@ use super::{
     DeviceFile, NewDevice, Options, RejectedLine,
     columns::{self, Column},
 };
-use crate::{secrets, values};
+use crate::{Protocol, secrets, values};
 use csv::{Reader, ReaderBuilder, StringRecord};
 use std::cmp::Reverse;
 
@@ -22,9 +22,20 @@ struct Heading {
 pub(super) fn read(text: &str, options: &Options, file: &mut DeviceFile) -> Result<(), String> {
     let heading = find_heading(text, options)?;
     let headings: Vec<&str> = heading.cells.iter().map(str::trim).collect();
-    let columns = columns::all(&headings, &options.columns)
+    let mut columns = columns::all(&headings, &options.columns)
         .map_err(|why| format!("line {}: {why}", heading.line + 1))?;
-    if options.protocol.is_none() && !columns.contains(&Column::Field("protocol")) {
+    let has_hashes = columns.contains(&Column::Field("password_hash"));
+    // Only a broker's file has such a column.
+    let protocol = options
+        .protocol
+        .or((has_hashes && !columns.contains(&Column::Field("protocol"))).then_some(Protocol::Mqtt));
+    if let Some(salt) = columns.iter_mut().find(|column| **column == Column::Field("salt"))
+        && !has_hashes
+        && options.hash.is_none()
+    {
+        *salt = Column::Label("salt".to_owned());
+    }
+    if protocol.is_none() && !columns.contains(&Column::Field("protocol")) {
         return Err("the file has no column `protocol`; pass --protocol, such as --protocol mqtt".to_owned());
     }
     file.notes.push(describe(&heading, &headings, &columns));
@@ -32,7 +43,7 @@ pub(super) fn read(text: &str, options: &Options, file: &mut DeviceFile) -> Resu
     let is_padded = heading.cells.iter().any(|cell| cell.trim() != cell);
     for (index, text) in text.lines().enumerate().skip(heading.line + 1) {
         let line = index as u64 + 1;
-        let mut device = NewDevice { line, protocol: options.protocol, ..NewDevice::default() };
+        let mut device = NewDevice { line, protocol, ..NewDevice::default() };
         let cells = cells(text, heading.separator.0);
         if cells.iter().all(|cell| cell.trim().is_empty()) {
             continue;
@@ -41,7 +52,8 @@ pub(super) fn read(text: &str, options: &Options, file: &mut DeviceFile) -> Resu
             file.rejected.push(RejectedLine { line, name: String::new(), reason });
             continue;
         }
-        match fill(&mut device, &cells, &columns, is_padded).and_then(|()| device.complete(options)) {
+        match fill(&mut device, &cells, &columns, is_padded, options).and_then(|()| device.complete(options))
+        {
             Ok(()) => file.devices.push(device),
             Err(reason) => file.rejected.push(device.rejected(reason)),
         }
@@ -126,16 +138,20 @@ fn fill(
     cells: &StringRecord,
     columns: &[Column],
     is_padded: bool,
+    options: &Options,
 ) -> Result<(), String> {
     let (mut password, mut key_hex) = ("", "");
     let mut identity_hex = "";
+    let mut hash = "";
+    let mut salt = "";
     let cells =
         || columns.iter().zip(cells).filter(|(column, _)| !matches!(column, Column::Ignored | Column::Blank));
     if let Some((_, name)) = cells().find(|(column, _)| **column == Column::Field("name")) {
         device.name = values::printable(plain_text(name));
     }
     for (column, cell) in cells() {
-        let text = if *column == Column::Field("password") { cell.trim() } else { plain_text(cell) };
+        let text =
+            if matches!(column, Column::Field("password" | "salt")) { cell.trim() } else { plain_text(cell) };
         if is_rounded(text) {
             let what = if let Column::Field(field) = column { field } else { "a label" };
             return Err(format!(
@@ -153,6 +169,8 @@ fn fill(
             Column::Field("certificate") => text.clone_into(&mut device.logins.certificate),
             Column::Field("protocol") => device.protocol = Some(text.parse()?),
             Column::Field("password") => password = text,
+            Column::Field("password_hash") => hash = text,
+            Column::Field("salt") => salt = text,
             Column::Field("identity_hex") => identity_hex = text,
             Column::Field("key_hex") => key_hex = text,
             Column::Field("token") => device.logins.token = secrets::new_token_login(text)?,
@@ -165,7 +183,7 @@ fn fill(
         return Err("the protocol is missing; fill it in, or pass --protocol".to_owned());
     }
     device.logins.user = secrets::parse_user(&device.logins.user, identity_hex)?;
-    device.secret = secrets::parse(password, key_hex)?;
+    device.secret = secrets::parse_imported((password, key_hex), (hash, salt, options.hash))?;
     Ok(())
 }
 

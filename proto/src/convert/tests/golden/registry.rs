@@ -8,7 +8,10 @@ fn registry_records_are_written_byte_for_byte() {
     message("registry.device", &device());
     message("registry.login", &v1::LoginPointer { device: "box-7".to_owned(), at_ms: AT.0 });
     message("registry.notice", &notice());
-    message("registry.secret", &v1::DeviceSecret { password: "text".to_owned(), key: DIGEST });
+    message(
+        "registry.secret",
+        &v1::DeviceSecret { password: "text".to_owned(), key: DIGEST, hash: String::new() },
+    );
     let preset = v1::Preset {
         name: "time".to_owned(),
         conditions: vec!["model=HG-1".to_owned()],

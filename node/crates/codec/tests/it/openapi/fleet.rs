@@ -23,7 +23,7 @@ const SEARCH_PARAMETERS: [Parameter; 5] = [
     LIMIT,
 ];
 
-const IMPORT_PARAMETERS: [Parameter; 6] = [
+const IMPORT_PARAMETERS: [Parameter; 7] = [
     ("protocol", "string", "The protocol of the devices that have none in the file."),
     ("label", "list", "A label for all devices, as KEY=VALUE."),
     ("column", "list", "The meaning of a column, as HEADING=FIELD."),
@@ -32,6 +32,7 @@ const IMPORT_PARAMETERS: [Parameter; 6] = [
         "string",
         "The text encoding, such as windows-1251, if it is not UTF-8, UTF-16 or Windows-1252.",
     ),
+    ("hash", "string", "How EMQX has hashed the passwords, such as sha256:suffix or pbkdf2:sha256:4096."),
     ("rotate", "boolean", "Replaces the credentials of devices that already have others."),
     ("dry-run", "boolean", "Reports the outcome without changing anything."),
 ];
@@ -256,6 +257,7 @@ fn change_schemas() -> [(&'static str, Json); 5] {
         "changed": number(),
         "unchanged": number(),
         "rejected": list(object(json!({"line": number(), "name": text(), "reason": text()}), &[])),
+        "existing": list(text()),
         "notes": list(text()),
     });
     let edits = json!({"type": "object", "additionalProperties": true});

@@ -48,6 +48,7 @@ impl DevicesApi {
         options.labels = query.parsed("label", values::parse)?;
         options.columns = query.parsed("column", values::parse)?;
         options.encoding = query.one("encoding", import::parse_encoding)?;
+        options.hash = query.one("hash", str::parse)?;
         let mode = if query.flag("rotate")? { PutMode::ImportRotating } else { PutMode::Import };
         let is_dry_run = query.flag("dry-run")?;
         query.finish()?;

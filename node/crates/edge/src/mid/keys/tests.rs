@@ -8,6 +8,7 @@ use banyan_model::{
     Timestamp,
     security::{KeyRef, M2mNodeId},
 };
+use parking_lot::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::sync::Semaphore;
 
@@ -55,8 +56,12 @@ fn bench() -> (Arc<Group>, Arc<Sessions>, Arc<Keys<Arc<Group>>>) {
     });
     let sessions = Sessions::new(Duration::from_secs(3_600));
     let keys = Arc::new(Keys::new(Arc::clone(&group), Arc::clone(&sessions)));
-    sessions.record_update(Instant::now());
+    update(&keys, Vec::new());
     (group, sessions, keys)
+}
+
+fn update(keys: &Keys<Arc<Group>>, closed: Vec<Closure>) {
+    keys.cache.apply(Instant::now(), &Closures { number: 1, closed, everything: false });
 }
 
 async fn open(keys: &Arc<Keys<Arc<Group>>>, identity: &[u8]) -> Result<Option<KeyOwner>, KeysUnavailable> {
@@ -101,17 +106,17 @@ async fn a_failed_recheck_keeps_the_session_and_is_repeated() {
 
 #[tokio::test(start_paused = true)]
 async fn a_key_is_cached_for_a_minute_and_an_unknown_identity_for_five_seconds() {
-    let (group, sessions, keys) = bench();
+    let (group, _, keys) = bench();
     let lookups = || group.lookups.load(Ordering::SeqCst);
     for (identity, found, kept) in [(&b"known"[..], true, 60), (b"nobody", false, 5)] {
         let before = lookups();
         assert_eq!(is_found(&keys, identity).await, found);
         tokio::time::advance(Duration::from_secs(kept - 1)).await;
-        sessions.record_update(Instant::now());
+        update(&keys, Vec::new());
         assert_eq!(is_found(&keys, identity).await, found);
         assert_eq!(lookups(), before + 1);
         tokio::time::advance(Duration::from_secs(2)).await;
-        sessions.record_update(Instant::now());
+        update(&keys, Vec::new());
         assert_eq!(is_found(&keys, identity).await, found);
         assert_eq!(lookups(), before + 2);
     }
@@ -151,20 +156,20 @@ async fn concurrent_lookups_share_one_query_and_a_waiter_takes_over_after_an_abo
         assert!(other.await.expect("no panic"));
     }
     assert_eq!(group.lookups.load(Ordering::SeqCst), 2);
-    assert!(keys.cache.lock().lookups.is_empty());
 }
 
 #[tokio::test]
 async fn a_revocation_evicts_only_its_own_keys() {
     let (_, _, keys) = bench();
     for (closure, cached) in [
-        (Closure::Key(KeyRef::Kmr { node: NODE, index: 2 }), 1),
-        (Closure::Key(KMR), 0),
-        (Closure::Node(NODE), 0),
+        (Closure::Key(KeyRef::Kmr { node: M2mNodeId([8; 16]), index: 1 }), true),
+        (Closure::Key(KeyRef::Kmc { connection: 1, index: 1 }), true),
+        (Closure::Key(KMR), false),
+        (Closure::Node(NODE), false),
     ] {
         assert!(is_found(&keys, b"known").await);
-        keys.evict(std::slice::from_ref(&closure));
-        assert_eq!(keys.cache.lock().keys.len(), cached, "{closure:?}");
+        update(&keys, vec![closure.clone()]);
+        assert_eq!(keys.cache.get(b"known").is_some(), cached, "{closure:?}");
     }
 }
 
@@ -180,24 +185,10 @@ async fn a_key_that_is_revoked_during_its_lookup_opens_no_session() {
         tokio::task::yield_now().await;
     }
     *group.is_closed.lock() = true;
+    update(&keys, vec![Closure::Key(KMR)]);
     sessions.close(&[Closure::Key(KMR)]);
-    keys.forget();
     // The response in flight still reports the identity as known.
     group.gate.add_permits(1_000);
     assert!(!lookup.await.expect("no panic"));
     assert_eq!(group.lookups.load(Ordering::SeqCst), 2);
-}
-
-#[tokio::test]
-async fn a_flood_of_unknown_identities_is_bounded_and_evicts_no_known_key() {
-    let (group, _, keys) = bench();
-    group.gate.add_permits(ENTRIES_MAX * 2);
-    assert!(is_found(&keys, b"known").await);
-    for guess in 0..ENTRIES_MAX + 10 {
-        assert!(!is_found(&keys, guess.to_string().as_bytes()).await);
-    }
-    assert!(keys.cache.lock().unknown.len() <= ENTRIES_MAX);
-    let before = group.lookups.load(Ordering::SeqCst);
-    assert!(is_found(&keys, b"known").await);
-    assert_eq!(group.lookups.load(Ordering::SeqCst), before);
 }

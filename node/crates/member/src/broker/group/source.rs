@@ -3,11 +3,12 @@
 //! A slot with a container whose accessRight is unreachable is *deferred*: its messages stay in the containers and are read
 //! later, so that all others are still delivered (docs/decisions/0117).
 
+use super::Progress;
 use crate::{
     broker::read::Reader,
     subtree::{EventQueue, ShardError, ShardEvent, ShardHandle, TopicFilter},
 };
-use banyan_broker::{Position, Slots};
+use banyan_broker::{Position, Slots, address};
 use banyan_model::{Entity, Path, path::Slot};
 use banyan_proto::v1::{self, feed_event::Kind};
 use std::{
@@ -49,18 +50,24 @@ struct Source {
     output: mpsc::Sender<Output>,
 }
 
-/// Sends every message after `start` to `output`, in the order of its slot. The caller cancels it.
+/// Sends every message that the group has not received to `output`, in the order of its slot. The caller cancels it.
 pub(super) async fn run(
     shard: ShardHandle,
     slots: Slots,
     selectors: Vec<v1::TopicSelector>,
-    start: Position,
+    Progress { position: start, mut unacknowledged }: Progress,
     output: mpsc::Sender<Output>,
 ) {
     let (deferred, check) = Default::default();
     let mut source = Source { shard, slots, selectors, start, sent: 0, deferred, check, output };
+    unacknowledged.retain(|message| address::slot(&message.address).is_some_and(|slot| slots.contains(slot)));
+    unacknowledged.sort_by_key(|message| std::cmp::Reverse(message.order));
     loop {
-        if let Err(error) = source.follow().await {
+        let result = match source.resend(&mut unacknowledged).await {
+            Ok(()) => source.follow().await,
+            failure => failure,
+        };
+        if let Err(error) = result {
             tracing::debug!(shard = source.shard.id().0, %error, "shared subscription was interrupted");
             tokio::time::sleep(RETRY_DELAY).await;
         }
@@ -68,6 +75,21 @@ pub(super) async fn run(
 }
 
 impl Source {
+    /// Sends and removes the messages that an earlier leader has left unacknowledged, starting with the last in the list.
+    async fn resend(&self, unacknowledged: &mut Vec<v1::InstanceRef>) -> Result<(), ShardError> {
+        while let Some(next) = unacknowledged.last() {
+            if let Some(index) =
+                self.selectors.iter().position(|one| address::matches(&one.pattern, &next.address))
+                && let Some(message) =
+                    self.reader(self.slots, Position::default(), 0).instance(index, next.clone()).await?
+            {
+                self.send(Output::Message(message)).await;
+            }
+            unacknowledged.pop();
+        }
+        Ok(())
+    }
+
     /// Follows the shard until the source is detached.
     async fn follow(&mut self) -> Result<(), ShardError> {
         let (queue, mut events) = EventQueue::new(QUEUE_BYTES_MAX);

@@ -164,6 +164,7 @@ impl RequestRouter {
             sends_next,
             is_blocked,
             version,
+            deleted_ms,
             ..
         }) = record
         else {
@@ -177,6 +178,7 @@ impl RequestRouter {
         }
         let [current, next, factory] = opened;
         let account = v1::DeviceAccount {
+            deleted_ms,
             name,
             protocol,
             logins,

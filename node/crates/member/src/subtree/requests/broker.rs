@@ -198,6 +198,7 @@ pub(super) fn decide(
         batch.operations[index].kind = Some(Kind::Decided(result));
     }
     let removes_topics = shard.group.uses_later(LaterFeature::UnusedTopics);
+    let has_queues = shard.group.uses_later(LaterFeature::MqttQueues);
     let storage = StorageCheck::new(shard, view);
     for operation in &mut batch.operations {
         if let (Some(storage), Some(Kind::Publish(publish))) = (&storage, &operation.kind)
@@ -206,6 +207,9 @@ pub(super) fn decide(
             operation.kind = Some(Kind::Decided(rejection(full)));
         }
         set_removal_fields(operation, removes_topics);
+        if !has_queues {
+            clear_queue_fields(operation);
+        }
         if let Some(Kind::Publish(publish)) = &mut operation.kind {
             publish.creation = None;
             publish.is_will = false;
@@ -244,6 +248,23 @@ fn set_removal_fields(operation: &mut v1::BrokerOperation, is_in_use: bool) {
             }
         }
         _ => {}
+    }
+}
+
+/// Clears the fields of the feature `mqtt-queues`, which an older release would ignore.
+fn clear_queue_fields(operation: &mut v1::BrokerOperation) {
+    let publish = match &mut operation.kind {
+        Some(Kind::Publish(publish)) => Some(&mut **publish),
+        Some(Kind::Connect(connect)) => connect.will.as_mut().and_then(|will| will.publish.as_mut()),
+        Some(Kind::Release(release)) => {
+            return release.writer.iter_mut().for_each(|writer| writer.offline_seconds_max = 0);
+        }
+        _ => None,
+    };
+    if let Some(publish) = publish {
+        publish.queue = None;
+        publish.creation.iter_mut().for_each(|creation| creation.bytes_max = 0);
+        publish.writer.iter_mut().for_each(|writer| writer.offline_seconds_max = 0);
     }
 }
 

@@ -135,7 +135,10 @@ impl ShardHandle {
         let container = address::path(&wanted.address);
         let instance = self.read_slots(Slots::only(container.slot()), |view| {
             match Tree::new(view, &self.inner.scl).instance(&container, wanted.sequence)? {
-                None => envelope::retained(view, &container, 0),
+                None => match banyan_broker::queue::message(view, &container, wanted.sequence)? {
+                    None => envelope::retained(view, &container, 0),
+                    queued => Ok(queued),
+                },
                 instance => Ok(instance),
             }
         })?;

@@ -1,8 +1,8 @@
 //! Decodes a CONNECT (3.1).
 
-use super::{check_header, properties, publish, session_expiry};
+use super::{check_header, properties, publish};
 use crate::protocol::{
-    Connect, Fault, LastWill, SESSION_EXPIRY_MAX, Version, code,
+    Connect, Fault, LastWill, Version, code,
     connect::Dialect,
     frame::Header,
     properties::{Owner, Properties},
@@ -32,9 +32,10 @@ pub(in crate::protocol) fn connect(
     header: Header,
     body: &[u8],
     dialect: &mut Option<Dialect>,
+    session_expiry_max: Duration,
 ) -> Result<Connect, Fault> {
     let body = &mut Reader::new(body);
-    let dialect = dialect.insert(protocol(body)?);
+    let dialect = dialect.insert(protocol(body, session_expiry_max)?);
     let version = dialect.version;
     check_header(header, version)?;
     let flags = body.u8()?;
@@ -65,9 +66,9 @@ pub(in crate::protocol) fn connect(
         password: password.map(Bytes::copy_from_slice),
         is_clean,
         session_expiry: if is_clean || dialect.is_v5() {
-            session_expiry(dialect.session_expiry_seconds)
+            dialect.granted_expiry(dialect.session_expiry_seconds)
         } else {
-            SESSION_EXPIRY_MAX
+            dialect.session_expiry_max
         },
         keep_alive: (keep_alive_seconds > 0).then(|| Duration::from_secs(keep_alive_seconds.into())),
         receive_max: properties.receive_max,
@@ -76,7 +77,7 @@ pub(in crate::protocol) fn connect(
 }
 
 /// Reads the protocol name and level.
-fn protocol(body: &mut Reader<'_>) -> Result<Dialect, Fault> {
+fn protocol(body: &mut Reader<'_>, session_expiry_max: Duration) -> Result<Dialect, Fault> {
     let name = body.binary()?;
     let level = body.u8()?;
     let version = match (name, level & !BRIDGE) {
@@ -96,6 +97,7 @@ fn protocol(body: &mut Reader<'_>) -> Result<Dialect, Fault> {
         packet_bytes_max: CONNACK_BYTES_MIN,
         wants_reasons: true,
         session_expiry_seconds: 0,
+        session_expiry_max,
     })
 }
 

@@ -103,12 +103,10 @@ impl Filters {
         &mut self,
         shards: &mut Shards,
         (serial, inbox): (u64, &Arc<Inbox>),
-        owner: &Entity,
         subscriptions: &[Arc<ActiveSubscription>],
         start: Start,
     ) -> (Vec<Handle>, oneshot::Receiver<Position>) {
-        let handles: Vec<Handle> =
-            subscriptions.iter().map(|one| self.add_filter(shards, owner, one)).collect();
+        let handles: Vec<Handle> = subscriptions.iter().map(|one| self.add_filter(shards, one)).collect();
         let all = handles.iter().flat_map(|handle| &self.filters[&handle.0].scopes).copied();
         let mut scopes: Vec<Option<Slot>> = all.collect::<BTreeSet<_>>().into_iter().collect();
         if scopes.first() == Some(&None) {
@@ -144,8 +142,8 @@ impl Filters {
         (handles, since)
     }
 
-    fn add_filter(&mut self, shards: &Shards, owner: &Entity, subscription: &ActiveSubscription) -> Handle {
-        let key = (owner.clone(), subscription.options.filter.clone());
+    fn add_filter(&mut self, shards: &Shards, subscription: &ActiveSubscription) -> Handle {
+        let key = (subscription.filter.owner().clone(), subscription.options.filter.clone());
         if let Some(number) = self.numbers.get(&key) {
             return Handle(*number);
         }

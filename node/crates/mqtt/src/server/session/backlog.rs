@@ -76,13 +76,14 @@ impl Session {
             BacklogKind::Retained(subscription) => [Arc::clone(subscription)].into(),
         };
         let is_retained = matches!(backlog.kind, BacklogKind::Retained(_));
+        let is_offline = matches!(backlog.kind, BacklogKind::Offline(_));
         let mut read = v1::TopicRead {
+            skips_at_most_once: is_offline,
             until: backlog.until,
             is_retained,
             reports_undecided: true,
             ..v1::TopicRead::default()
         };
-        let is_offline = matches!(backlog.kind, BacklogKind::Offline(_));
         for subscription in
             subscriptions.iter().filter(|one| !is_offline || one.options.qos > QoS::AtMostOnce)
         {
@@ -141,6 +142,15 @@ impl Session {
                     // The shard was split.
                     let rest = Slots { first: Slot(slots.last.0 + 1), ..reader.backlog.slots };
                     self.feed.inbox.return_backlog(Backlog { slots: rest, ..reader.backlog.clone() });
+                }
+                for address in &first.overflowed {
+                    let mut topics =
+                        reader.subscriptions.iter().filter_map(|one| one.filter.topic(address, None));
+                    if let Some(topic) = topics.next().filter(|topic| self.topics.may_receive(topic)) {
+                        self.service.metrics.queue_overflows.inc();
+                        let why = "messages were missed: the topic's queue was full (mqtt.queue_messages_max, queue_bytes_max)";
+                        self.service.metrics.report(&self.origin, &topic, why);
+                    }
                 }
                 reader.backlog.slots = slots;
                 reader.source = Source::Open(pages);

@@ -4,14 +4,14 @@
 //! before PUBREL. Whichever edge resumes the session therefore repeats only packets that the client recognizes.
 
 use super::{
-    Session,
+    Ending, Session,
     backlog::Reader,
     deferred::Deferred,
     output_memory::OutputMemory,
     window::{Ack, InFlight, Window},
 };
 use crate::{
-    protocol::{self, QoS},
+    protocol::{self, DisconnectReason, QoS},
     server::{
         inbox::{Backlog, BacklogKind, Item},
         message::{ActiveSubscription, Delivery, Message},
@@ -280,7 +280,17 @@ impl Session {
         has_sent
     }
 
-    pub(super) fn acknowledged(&mut self, id: NonZeroU16, ack: Ack) {
+    pub(super) fn acknowledged(&mut self, id: NonZeroU16, ack: Ack) -> Result<(), Ending> {
+        if self.outgoing.window.contradicts(id, ack) {
+            let why = "the acknowledgement has the wrong type for the QoS of its message";
+            self.report("", why);
+            return Err(Ending::Closed(DisconnectReason::ProtocolError, why));
+        }
+        self.record_acknowledgement(id, ack);
+        Ok(())
+    }
+
+    fn record_acknowledgement(&mut self, id: NonZeroU16, ack: Ack) {
         if ack != Ack::Received {
             let mut entry = self.outgoing.window.complete(id, ack);
             confirm(entry.as_mut().and_then(|entry| entry.receipt.take()), Receipt::Acknowledged);
@@ -315,7 +325,7 @@ impl Session {
     /// Frees the packet ID of a message that cannot be resent. The client may hold that of a QoS 2 message.
     fn forget(&mut self, id: NonZeroU16) {
         if self.outgoing.window.get_mut(id).is_some_and(|entry| entry.qos == QoS::ExactlyOnce) {
-            self.acknowledged(id, Ack::Received);
+            self.record_acknowledgement(id, Ack::Received);
         } else if let Some(entry) = self.outgoing.window.remove(id) {
             self.settle(entry);
         }

@@ -47,8 +47,11 @@ impl Session {
             Ending::Fenced(reason) => self.link.wire.disconnect(reason, ""),
             Ending::Goodbye | Ending::Lost | Ending::Broken => {}
         }
-        let publishes_will =
-            !matches!(ending, Ending::Goodbye | Ending::Revoked(_)) && !self.credential.has_ended();
+        let is_revoked = matches!(ending, Ending::Revoked(_)) || self.credential.has_ended();
+        self.topics.refresh_acl();
+        let publishes_will = ending != Ending::Goodbye
+            && (!is_revoked || self.credential.has_expired())
+            && self.topics.allows_will();
         let storing = self.store_end(publishes_will, self.requests.len() > 0);
         // The next connection of the client needs the permits of the subscriptions.
         self.unsubscribe_all();

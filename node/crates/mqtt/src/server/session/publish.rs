@@ -55,6 +55,13 @@ pub(super) struct Response {
     then: Then,
 }
 
+impl Response {
+    /// Returns when the client's message arrived, if the write stores one.
+    pub(super) fn arrived(&self) -> Option<Instant> {
+        if let Then::Acknowledge { incoming, .. } = &self.then { Some(incoming.arrived) } else { None }
+    }
+}
+
 #[allow(clippy::large_enum_variant, reason = "nearly all writes are acknowledged messages")]
 enum Then {
     /// Without a write, `outcome` is already known.
@@ -209,6 +216,7 @@ impl Session {
                 "only the readings are rejected: more than {READINGS_MAX} in a message; split it, or set readings = false in \
                  [[mqtt.keep]]"
             );
+            self.service.metrics.without_readings.inc();
             self.report(topic, &why);
         }
         let envelope = v1::MqttEnvelope {
@@ -221,6 +229,7 @@ impl Session {
         let creation = v1::MqttCreation {
             instances_max: retention.instances_max,
             age_seconds_max: retention.age_seconds_max,
+            bytes_max: retention.bytes_max,
             ..self.cluster.creation
         };
         Box::new(v1::MqttPublish {
@@ -239,6 +248,7 @@ impl Session {
             expects_container: false,
             keeps_container: false,
             is_will: false,
+            queue: self.cluster.queue.filter(|_| *qos > QoS::AtMostOnce),
         })
     }
 

@@ -20,10 +20,16 @@ use std::{
     num::NonZeroU16,
     sync::Arc,
     task::{Context, Poll},
+    time::{Duration, Instant},
 };
 
 /// Number of queued filters at which reading pauses. A decoded filter is much larger than its bytes.
 const FILTERS_MAX: usize = 1_000;
+/// While the cluster does not respond, more requests are read, so that a PINGREQ behind QoS 0 messages gets its response.
+const STALLED_AFTER: Duration = Duration::from_secs(1);
+const STALLED_MAX: usize = 4_096;
+/// The memory that such a request is charged, besides its packet.
+pub(super) const STALLED_REQUEST_BYTES: usize = 1 << 10;
 /// Capacity that the queues of an idle connection keep.
 const IDLE_CAPACITY: usize = 1;
 
@@ -89,8 +95,15 @@ impl Requests {
     }
 
     /// Returns true if no further packet may be read.
-    pub(super) fn is_full(&self, in_flight_max: NonZeroU16) -> bool {
-        self.len() >= usize::from(in_flight_max.get()) || self.filters >= FILTERS_MAX
+    pub(super) fn is_full(&self, in_flight_max: NonZeroU16, now: Instant) -> bool {
+        let is_stalled = || self.stalls_at().is_some_and(|at| at <= now);
+        self.len() >= usize::from(in_flight_max.get()) && (self.len() >= STALLED_MAX || !is_stalled())
+            || self.filters >= FILTERS_MAX
+    }
+
+    /// Returns when the oldest write counts as stalled.
+    pub(super) fn stalls_at(&self) -> Option<Instant> {
+        Some(self.responses.front()?.arrived()? + STALLED_AFTER)
     }
 
     pub(super) fn push(&mut self, request: Request) {
@@ -188,7 +201,7 @@ impl Session {
             Some(_) if !are_stored || self.subscriptions.poll_restored(context).is_pending() => return false,
             Some(Request::Subscribe(..)) if self.feed.inbox.is_crowded() => return false,
             Some(Request::Subscribe(_, subscriptions, _)) => {
-                let is_shared = subscriptions.iter().any(|one| one.filter.starts_with("$share/"));
+                let is_shared = subscriptions.iter().any(|one| self.topics.may_be_shared(&one.filter));
                 let count = subscriptions.len().min(self.service.subscriptions_max);
                 if is_shared
                     && matches!(self.store.form, Form::None)

@@ -10,7 +10,9 @@ use super::{
     window::Window,
 };
 use crate::{
-    protocol::{Accept, Connect, LastWill, LoginRefusal, MessageRefusal, RefusalCause, Version},
+    protocol::{
+        Accept, Connect, LastWill, LoginRefusal, MessageRefusal, RefusalCause, SESSION_EXPIRY_MAX, Version,
+    },
     server::{
         Service,
         batcher::Origin,
@@ -72,13 +74,15 @@ pub(super) async fn start(
     address: SocketAddr,
     options: Option<Socket>,
 ) -> Option<Box<Session>> {
-    let AuthenticatedClient { link, mut connect, entity, user, credential, cluster } = client;
+    let AuthenticatedClient { link, mut connect, entity, incarnation, user, credential, cluster } = client;
     if let Some(socket) = options.filter(|_| connect.keep_alive.is_none()) {
         probe(&socket);
     }
     let assigned = connect.client_id.is_empty().then(|| format!("{:032x}", rand::random::<u128>()));
     let client_id = assigned.as_deref().unwrap_or(&connect.client_id);
-    let topics = cluster.topics.for_client(&cluster.scl, &entity, user.as_deref(), client_id);
+    let mut topics =
+        cluster.topics.for_device(&cluster.scl, (&entity, incarnation), user.as_deref(), client_id);
+    connect.will.iter().for_each(|will| topics.set_will(&will.message.topic));
     let memory = service.guard.memory(TenantId::of(&cluster.scl, &entity));
     let feed = cluster.feeds.register(topics.session().slot(), memory);
     let origin = Arc::new(Origin {
@@ -264,7 +268,10 @@ impl Session {
         self.store.has_will = has_will;
         self.feed.confirm(connection, has_will);
         let fence = if must_fence { connection } else { 0 };
-        self.publisher.writer = Some(v1::MqttWriter { client, connection, fence, session });
+        let expiry_max = self.service.session_expiry_max;
+        let offline_seconds_max = if expiry_max > SESSION_EXPIRY_MAX { expiry_max.as_secs() } else { 0 };
+        self.publisher.writer =
+            Some(v1::MqttWriter { client, connection, fence, session, offline_seconds_max });
         let store = self.document_store();
         let stored = if document == 0 { None } else { store.read().await };
         let Some(mut stored) = stored else {

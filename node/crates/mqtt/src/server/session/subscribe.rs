@@ -3,9 +3,11 @@
 //! A SUBSCRIBE is acknowledged once the leaders have confirmed its filters and, if they must outlive this edge, once they
 //! are stored. Nothing is delivered in the meantime, so that SUBACK precedes the retained messages.
 
-use super::{Session, requests::Continuation};
+use super::{Ending, Session, requests::Continuation};
 use crate::{
-    protocol::{MessageRefusal, QoS, RefusalCause, RetainedWanted, Subscription, SubscriptionAnswer},
+    protocol::{
+        DisconnectReason, MessageRefusal, QoS, RefusalCause, RetainedWanted, Subscription, SubscriptionAnswer,
+    },
     server::{
         feed::{Handle, Start},
         message::{ActiveSubscription, scopes, slots_of},
@@ -193,7 +195,7 @@ impl Session {
     fn register(&mut self, filters: &[String], start: Start) -> oneshot::Receiver<Position> {
         let subscriptions: Vec<_> =
             filters.iter().filter_map(|filter| self.subscriptions.get(filter).cloned()).collect();
-        let (handles, since) = self.feed.subscribe(self.topics.owner(), &subscriptions, start);
+        let (handles, since) = self.feed.subscribe(&subscriptions, start);
         for (subscription, handle) in subscriptions.iter().zip(handles) {
             if let Some(entry) = self.subscriptions.entries.get_mut(subscription.options.filter.as_str()) {
                 entry.handle = Some(handle);
@@ -267,6 +269,21 @@ impl Session {
         self.requests.wait_for(saved.map(move |saved| Continuation::Unsubscribed(id, existed, saved)));
     }
 
+    /// Applies a new version of the ACL. Ends the connection if it may no longer read all topics of a shared subscription,
+    /// because its group would lose the others.
+    pub(super) fn refresh_acl(&mut self) -> Result<(), Ending> {
+        if !self.topics.refresh_acl() {
+            return Ok(());
+        }
+        let mut shared = self.subscriptions.all().filter(|one| one.filter.share().is_some());
+        let Some(denied) = shared.find(|one| self.topics.filter(&one.options.filter).is_err()) else {
+            return Ok(());
+        };
+        let why = "the ACL no longer allows a shared subscription";
+        self.report(&denied.options.filter, why);
+        Err(Ending::Closed(DisconnectReason::NotAuthorized, why))
+    }
+
     /// Removes the subscriptions from the feeds. The stored session keeps them.
     pub(super) fn unsubscribe_all(&mut self) {
         self.subscriptions.restoring = None;
@@ -299,7 +316,12 @@ impl Session {
                 retained: RetainedWanted::Never,
                 identifier: NonZeroU32::new(one.identifier),
             };
-            match self.add(options, Some(since)) {
+            let added = if self.topics.may_be_shared(&one.filter) == one.group.is_empty() {
+                Err(MessageRefusal::new(RefusalCause::Topic, "mqtt.emqx_topics has changed its meaning"))
+            } else {
+                self.add(options, Some(since))
+            };
+            match added {
                 Ok(_) => groups.push((one.filter, one.group_number)),
                 Err(refusal) if refusal.cause == RefusalCause::Quota => return Err(refusal),
                 Err(refusal) => {

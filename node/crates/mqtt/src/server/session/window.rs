@@ -125,6 +125,15 @@ impl Window {
         true
     }
 
+    /// Returns true if a response has the wrong type for the message with its ID.
+    pub(super) fn contradicts(&self, id: NonZeroU16, ack: Ack) -> bool {
+        self.entries.iter().find(|entry| entry.id == id).is_some_and(|entry| match ack {
+            Ack::Done => entry.qos != QoS::AtLeastOnce,
+            Ack::Received | Ack::Rejected => entry.qos != QoS::ExactlyOnce,
+            Ack::Completed => !entry.is_received,
+        })
+    }
+
     /// Removes the entry that a response completes.
     pub(super) fn complete(&mut self, id: NonZeroU16, ack: Ack) -> Option<InFlight> {
         let index = self.entries.iter().position(|entry| entry.id == id)?;
