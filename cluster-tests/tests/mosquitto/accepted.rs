@@ -10,6 +10,7 @@ pub(crate) enum Accepted {
     NoSubscribers,
     DeliveryBeforeRelease,
     SessionExpiryLimit,
+    SharedRedelivery,
     SharedMember,
     RetainedOrder,
     PacketIdentifier,
@@ -37,7 +38,7 @@ pub(crate) enum Reason {
     MosquittoFault,
 }
 
-pub(crate) const TABLE: [(Accepted, Reason, &str); 20] = {
+pub(crate) const TABLE: [(Accepted, Reason, &str); 21] = {
     use Accepted::*;
     use Reason::{Choice, Deliberate, MosquittoFault};
     [
@@ -50,7 +51,16 @@ pub(crate) const TABLE: [(Accepted, Reason, &str); 20] = {
         (SharedQos, Deliberate("at most QoS 1"), "Banyan grants a shared subscription at most QoS 1"),
         (NoSubscribers, Deliberate("0x10"), "Banyan acknowledges with 0x00 even without subscribers"),
         (DeliveryBeforeRelease, Deliberate("before PUBREL"), "Banyan forwards a QoS 2 message before PUBREL"),
-        (SessionExpiryLimit, Deliberate("seven days"), "Banyan limits the session expiry to seven days"),
+        (
+            SessionExpiryLimit,
+            Deliberate("mqtt.session_days_max"),
+            "Banyan limits the session expiry, by default to seven days",
+        ),
+        (
+            SharedRedelivery,
+            Deliberate("go to another member"),
+            "Banyan passes the unacknowledged messages of a lost member to another",
+        ),
         (SharedMember, Choice, "another member of a shared subscription receives the message"),
         (RetainedOrder, Choice, "retained messages arrive in another order"),
         (PacketIdentifier, Choice, "a new message has another packet identifier"),
@@ -61,7 +71,7 @@ pub(crate) const TABLE: [(Accepted, Reason, &str); 20] = {
         (ServerLimits, Choice, "CONNACK announces limits of the server"),
         (TakeoverWill, MosquittoFault, "Mosquitto discards the will in some takeovers"),
         (WillAtSessionEnd, MosquittoFault, "Mosquitto does not publish a delayed will when the session ends"),
-        (ReceiveMaximum, MosquittoFault, "Mosquitto can exceed the client's Receive Maximum"),
+        (ReceiveMaximum, MosquittoFault, "Mosquitto exceeds a full window, so its client applies the limit"),
         (SharedRetained, MosquittoFault, "Mosquitto sends retained messages to a shared subscription"),
         (MissedViolation, MosquittoFault, "Mosquitto mishandles an invalid packet"),
         (ClosingReason, MosquittoFault, "Mosquitto closes a connection without the standard's reason code"),

@@ -3,14 +3,16 @@
 //! The client also checks the rules that a comparison cannot: packet identifiers, Receive Maximum, topic aliases, the
 //! properties of CONNACK, and the remaining expiry interval of a message.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::time::Instant;
 
 use crate::accepted::{Accepted, Counts};
 use crate::connection::Connection;
 use crate::packet::{Control, Kind, Message, Packet, Publish, Version, acknowledgement};
 use crate::record::{Delivery, Entry, Event, Lane, Record, sort};
-use crate::scenario::{Connect, Filter, LONG, PACKET_SIZE_MAX, Profile, Request, TOKEN, is_unique, subtree};
+use crate::scenario::{
+    Connect, Filter, LONG, PACKET_SIZE_MAX, Profile, Request, Selection, TOKEN, is_unique, subtree,
+};
 use crate::servers::Product;
 use crate::wire::{
     ASSIGNED_CLIENT_ID, MAXIMUM_PACKET_SIZE, MAXIMUM_QOS, MESSAGE_EXPIRY, Property, REASON_STRING,
@@ -42,6 +44,8 @@ pub(crate) struct Journal {
     pub(crate) step_started_at: Instant,
     /// For payloads of messages that expire, a time at which the server had accepted the message.
     pub(crate) accepted_at: HashMap<Vec<u8>, Instant>,
+    /// The unacknowledged messages of a lost member, which Banyan has yet to pass to another member of its group.
+    pub(crate) orphans: Vec<(Lane, Message)>,
 }
 
 impl Journal {
@@ -70,6 +74,12 @@ pub(crate) struct Client {
     unreleased: Vec<u16>,
     /// The server's messages whose exchange is incomplete, oldest first.
     in_flight: Vec<InFlight>,
+    /// The messages that Mosquitto has sent beyond the window. The client handles each once the window has room for it.
+    early: VecDeque<Publish>,
+    /// The packet identifiers of such messages on any connection. Their DUP flag does not count.
+    early_ids: HashSet<u16>,
+    /// The messages of a shared subscription that a stuck member has received.
+    pub(crate) withheld: Vec<(Lane, Message)>,
     own_aliases: HashMap<u16, String>,
     server_aliases: HashMap<u32, String>,
     /// The shared subscriptions with their identifiers.
@@ -99,6 +109,9 @@ impl Client {
             awaited: Vec::new(),
             unreleased: Vec::new(),
             in_flight: Vec::new(),
+            early: VecDeque::new(),
+            early_ids: HashSet::new(),
+            withheld: Vec::new(),
             own_aliases: HashMap::new(),
             server_aliases: HashMap::new(),
             groups: Vec::new(),
@@ -120,7 +133,13 @@ impl Client {
 
     /// Returns true if the server must not send another message with QoS 1 or 2.
     pub(crate) fn is_blocked(&self) -> bool {
-        self.profile.receive_maximum.is_some_and(|maximum| self.in_flight.len() >= maximum.into())
+        self.profile.window().is_some_and(|maximum| self.in_flight.len() >= maximum.into())
+    }
+
+    /// Returns true if the client receives the messages of this shared subscription.
+    pub(crate) fn is_member(&self, lane: &Lane) -> bool {
+        let is_group = |(text, _): &(String, _)| matches!(lane, Lane::Group(filter) if filter == text);
+        self.connection.is_some() && self.groups.iter().any(is_group)
     }
 
     /// Queues a packet, and notes the response that it needs.
@@ -142,6 +161,7 @@ impl Client {
             connection: Some(connection),
             connect: Some(connect.clone()),
             in_flight,
+            early_ids: std::mem::take(&mut self.early_ids),
             ..Client::new(self.index, self.profile)
         };
         let mut properties = connect.properties.clone();
@@ -150,9 +170,7 @@ impl Client {
             self.profile.has_size_limit.then(|| Property::number(MAXIMUM_PACKET_SIZE, PACKET_SIZE_MAX)),
         );
         match self.profile.receive_maximum {
-            Some(_) if journal.is_mosquitto() && !self.profile.is_manual => {
-                journal.counts.note(Accepted::ReceiveMaximum)
-            }
+            Some(_) if journal.is_mosquitto() => journal.counts.note(Accepted::ReceiveMaximum),
             Some(maximum) => properties.push(Property::number(RECEIVE_MAXIMUM, maximum)),
             None => {}
         }
@@ -246,11 +264,39 @@ impl Client {
         );
     }
 
-    /// Sends this acknowledgement for the oldest message that needs it, or else the oldest message's next one.
-    pub(crate) fn acknowledge_one(&mut self, kind: Kind) {
-        if !self.in_flight.is_empty() {
-            self.acknowledge(self.in_flight.iter().position(|message| message.next == kind).unwrap_or(0));
+    /// Sends this acknowledgement for a selection of the messages that need it. If none does, selects from all messages.
+    pub(crate) fn acknowledge_some(
+        &mut self,
+        kind: Kind,
+        selection: Selection,
+        journal: &mut Journal,
+    ) -> Result<(), String> {
+        let mut indexes: Vec<usize> = (0..self.in_flight.len()).collect();
+        if self.in_flight.iter().any(|message| message.next == kind) {
+            indexes.retain(|index| self.in_flight[*index].next == kind);
         }
+        let Some(last) = indexes.len().checked_sub(1) else { return Ok(()) };
+        let selected = match selection {
+            Selection::Oldest => &indexes[..1],
+            Selection::Middle => &indexes[last / 2..=last / 2],
+            Selection::Newest => &indexes[last..],
+            Selection::AllButOldest => &indexes[1..],
+        };
+        selected.iter().rev().for_each(|index| self.acknowledge(*index));
+        while !self.is_blocked()
+            && let Some(publish) = self.early.pop_front()
+        {
+            self.receive_publish(publish, journal)?;
+        }
+        Ok(())
+    }
+
+    /// Returns this acknowledgement for the oldest message for which it is wrong. A repeated PUBREC is not wrong.
+    pub(crate) fn wrong_acknowledgement(&self, kind: Kind) -> Option<Vec<u8>> {
+        let is_wrong = |message: &&InFlight| {
+            message.next != kind && (message.next, kind) != (Kind::Pubcomp, Kind::Pubrec)
+        };
+        self.in_flight.iter().find(is_wrong).map(|message| acknowledgement(kind, message.id))
     }
 
     fn acknowledge(&mut self, index: usize) {
@@ -275,12 +321,24 @@ impl Client {
             Packet::Publish(_) if self.awaited.contains(&(Kind::Connack, 0)) => {
                 Err(format!("{packet} precedes CONNACK"))
             }
+            Packet::Publish(publish) if journal.is_mosquitto() && self.is_early(&publish) => {
+                journal.counts.note(Accepted::ReceiveMaximum);
+                self.early_ids.insert(publish.id);
+                self.early.push_back(publish);
+                Ok(())
+            }
             Packet::Publish(publish) => self.receive_publish(publish, journal),
             Packet::Control(control) if control.kind == Kind::Pubrel => {
                 self.receive_release(&control, journal)
             }
             Packet::Control(control) => self.receive_response(control, journal),
         }
+    }
+
+    /// Returns true for a new message that exceeds the window. A group's messages would go to another member instead.
+    fn is_early(&self, publish: &Publish) -> bool {
+        let is_new = publish.message.qos > 0 && self.in_flight.iter().all(|message| message.id != publish.id);
+        is_new && self.profile.is_manual && self.is_blocked() && self.groups.is_empty()
     }
 
     fn receive_response(&mut self, mut control: Control, journal: &mut Journal) -> Result<(), String> {
@@ -376,6 +434,7 @@ impl Client {
 
     fn receive_publish(&mut self, publish: Publish, journal: &mut Journal) -> Result<(), String> {
         let Publish { mut message, id, dup } = publish;
+        let dup = !self.early_ids.remove(&id) && dup;
         self.resolve_alias(&mut message, journal)?;
         message.topic = message.topic.replace(&journal.token, TOKEN);
         if is_marker(&message) {
@@ -391,6 +450,16 @@ impl Client {
         if journal.is_mosquitto() && matches!(lane, Lane::Group(_)) && message.retain {
             journal.counts.note(Accepted::SharedRetained);
             return Ok(());
+        }
+        if matches!(lane, Lane::Group(_)) && message.qos > 0 {
+            let copy = (lane.clone(), message.clone());
+            if self.profile.is_manual {
+                self.withheld.push(copy);
+            } else if let Some(index) = journal.orphans.iter().position(|orphan| *orphan == copy) {
+                journal.counts.note(Accepted::SharedRedelivery);
+                journal.orphans.remove(index);
+                return Ok(());
+            }
         }
         if journal.is_mosquitto() && matches!(lane, Lane::Subtree(..)) && is_unique(&message.payload) && !dup
         {
@@ -428,12 +497,9 @@ impl Client {
     /// Acknowledges new messages. With a Receive Maximum, the client first waits for a PINGRESP, so that it notices
     /// if the server sends too many.
     pub(crate) fn respond(&mut self, journal: &Journal) -> Result<(), String> {
-        let maximum = self.profile.receive_maximum.filter(|_| !journal.is_mosquitto());
+        let maximum = self.profile.window().filter(|_| !journal.is_mosquitto());
         if maximum.is_some_and(|maximum| self.in_flight.len() > maximum.into()) {
-            return Err(format!(
-                "{} unacknowledged messages exceed the Receive Maximum",
-                self.in_flight.len()
-            ));
+            return Err(format!("{} unacknowledged messages exceed the window", self.in_flight.len()));
         }
         if self.profile.is_manual || self.in_flight.iter().all(|message| message.next == Kind::Pubrel) {
             return Ok(());

@@ -9,7 +9,7 @@ use crate::packet::{Kind, Message, Version};
 use crate::rules::Rules;
 use crate::scenario::{
     Action, Connect, Ending, Filter, LONG, PACKET_SIZE_MAX, Profile, Request, Retry, SHORT_DELAY,
-    SHORT_EXPIRY, Scenario, Step, TOKEN, is_unique,
+    SHORT_EXPIRY, Scenario, Selection, Step, TOKEN, is_unique,
 };
 use crate::wire::{
     CONTENT_TYPE, CORRELATION_DATA, MESSAGE_EXPIRY, PAYLOAD_FORMAT, Property, REQUEST_PROBLEM_INFORMATION,
@@ -54,6 +54,8 @@ const COMMON_PAYLOADS: &[&[u8]] = &[
     b"\x00\xff\xfe",
 ];
 
+const ACKNOWLEDGEMENTS: &[Kind] = &[Kind::Puback, Kind::Pubrec, Kind::Pubcomp];
+
 /// The kind of timer that ends during a scenario.
 #[derive(Clone, Copy, PartialEq)]
 enum Timer {
@@ -91,6 +93,9 @@ pub(crate) fn scenario(rng: StdRng, has_timers: bool) -> Scenario {
             generator.add(client, |generator, client| Action::Send(vec![generator.subscribe(client)]));
         }
     }
+    generator.add_backlog();
+    // The steps that have built the backlog do not replace those that act on it.
+    let length = length.max(generator.scenario.steps.len() + 6);
     while generator.scenario.steps.len() < length {
         let client = generator.rng.random_range(0..client_count);
         generator.add(client, Generator::action);
@@ -183,11 +188,12 @@ impl Generator {
         let version =
             self.pick(&[Version::V31, Version::V311, Version::V311, Version::V5, Version::V5, Version::V5]);
         let mut profile = Profile::plain(if self.timer.is_some() { Version::V5 } else { version });
-        profile.is_manual = self.groups.is_empty() && self.timer.is_none() && self.chance(30);
+        profile.is_manual = self.timer.is_none() && self.chance(30);
         profile.is_anonymous = profile.version != Version::V31 && self.timer.is_none() && self.chance(4);
         if profile.version == Version::V5 && self.chance(30) {
-            // Mosquitto observes only a Receive Maximum of 1.
-            profile.receive_maximum = Some(if profile.is_manual { 1 } else { self.pick(&[1, 2, 3]) });
+            profile.receive_maximum = Some(self.pick(&[1, 2, 3]));
+        } else if profile.is_manual && self.groups.is_empty() && self.chance(20) {
+            profile.fills_window = true;
         } else if profile.version == Version::V5 {
             profile.has_size_limit = self.chance(25);
         }
@@ -204,6 +210,49 @@ impl Generator {
         is_admitted
     }
 
+    /// Appends steps that leave messages unacknowledged, which random steps rarely do in the necessary number.
+    fn add_backlog(&mut self) {
+        let clients = 0..self.scenario.clients.len();
+        let manual = clients.clone().find(|client| self.scenario.clients[*client].is_manual);
+        let Some(client) = manual else { return };
+        let profile = self.scenario.clients[client];
+        let publisher = (client + 1) % clients.end;
+        if let Some((filter, identifier)) = self.groups.first().cloned() {
+            for member in clients {
+                let identifier = self.is_v5(member).then_some(identifier);
+                let request = Request::Subscribe { filters: vec![filter.clone()], identifier };
+                self.add(member, |_, _| Action::Send(vec![request]));
+            }
+            self.add(publisher, |generator, _| {
+                Action::Send((0..6).map(|_| generator.publish(publisher)).collect())
+            });
+            return;
+        }
+        if !profile.fills_window && self.chance(50) {
+            return;
+        }
+        let topic = self.topic();
+        let qos = self.pick(&[1, 2]);
+        let filters = vec![Filter { text: topic.clone(), qos, ..Filter::default() }];
+        self.add(client, |_, _| Action::Send(vec![Request::Subscribe { filters, identifier: None }]));
+        for _ in 0..if profile.fills_window { 2 } else { 4 } {
+            let message = Message {
+                topic: topic.clone(),
+                payload: self.unique_payload(),
+                qos: 1,
+                ..Message::default()
+            };
+            let action = if profile.fills_window {
+                Action::Burst(message)
+            } else {
+                let message = Message { qos: self.pick(&[1, 2]), ..message };
+                Action::Send(vec![Request::Publish { message, alias: None }])
+            };
+            self.add(publisher, |_, _| action);
+        }
+        self.add(client, Generator::acknowledge);
+    }
+
     /// Appends the steps that reveal the server's state: queued, retained and unexpected messages.
     fn inspect(&mut self) {
         let clients = 0..self.scenario.clients.len();
@@ -213,8 +262,10 @@ impl Generator {
             let is_persistent = session.connection.as_ref().is_some_and(|connect| connect.expiry > 0);
             let is_offline = session.connection.is_none();
             let is_manual = session.profile.is_manual;
-            if is_manual && self.chance(50) {
-                self.add(client, |_, _| Action::Acknowledge(Kind::Pubrec));
+            if is_manual && !self.groups.is_empty() {
+                self.add(client, |_, _| Action::Close(Ending::Fin));
+            } else if is_manual && self.chance(50) {
+                self.add(client, |_, _| Action::Acknowledge(Kind::Pubrec, Selection::Oldest));
             }
             if is_offline || is_persistent && self.chance(if is_manual { 80 } else { 30 }) {
                 self.add(client, |generator, client| {
@@ -300,7 +351,10 @@ impl Generator {
             return if self.chance(40) { self.connect(client) } else { Action::Send(Vec::new()) };
         }
         if is_manual && self.chance(30) {
-            return Action::Acknowledge(self.pick(&[Kind::Puback, Kind::Pubrec, Kind::Pubcomp]));
+            return self.acknowledge(client);
+        }
+        if is_manual && self.chance(12) {
+            return Action::Close(Ending::WrongAcknowledgement(self.pick(ACKNOWLEDGEMENTS)));
         }
         match self.rng.random_range(0..100) {
             0..33 => Action::Send(vec![self.publish(client)]),
@@ -337,6 +391,11 @@ impl Generator {
                 ]))
             }
         }
+    }
+
+    fn acknowledge(&mut self, _client: usize) -> Action {
+        use Selection::{AllButOldest, Middle, Newest, Oldest};
+        Action::Acknowledge(self.pick(ACKNOWLEDGEMENTS), self.pick(&[Oldest, Middle, Newest, AllButOldest]))
     }
 
     fn violation(&mut self, client: usize, table: &'static [Violation]) -> &'static Violation {

@@ -22,7 +22,7 @@ use crate::malformed::Violation;
 use crate::packet::{Control, Kind, Message, Packet, Version, acknowledgement, frame};
 use crate::record::{Entry, Lane, Record};
 use crate::scenario::{
-    Action, Connect, Ending, Filter, LONG, PACKET_SIZE_MAX, Profile, Request, Retry, SHORT_DELAY,
+    Action, BURST, Connect, Ending, Filter, LONG, PACKET_SIZE_MAX, Profile, Request, Retry, SHORT_DELAY,
     SHORT_EXPIRY, Step, TOKEN,
 };
 use crate::servers::Server;
@@ -32,6 +32,7 @@ use crate::wire::{Property, SESSION_EXPIRY, properties};
 const TIMER_MARGIN: Duration = Duration::from_secs(2);
 /// The time by which a server's timer may appear to be early, because the server reads its clock at another moment.
 const CLOCK_TOLERANCE: Duration = Duration::from_millis(250);
+const PROTOCOL_ERROR: u8 = 0x82;
 const SESSION_TAKEN_OVER: u8 = 0x8e;
 
 /// The reason why a step was not completed.
@@ -77,6 +78,7 @@ impl<'a> Player<'a> {
             started_at: Instant::now(),
             step_started_at: Instant::now(),
             accepted_at: HashMap::new(),
+            orphans: Vec::new(),
         };
         Player {
             server,
@@ -112,7 +114,10 @@ impl<'a> Player<'a> {
             Action::Connect { connect, birth } => self.connect(client, connect, birth.as_ref()).await?,
             Action::Send(requests) => self.send(client, requests).await?,
             Action::Retry(message, retry) => self.retry(client, message, *retry).await?,
-            Action::Acknowledge(kind) => self.clients[client].acknowledge_one(*kind),
+            Action::Burst(message) => self.send(client, &burst(message)).await?,
+            Action::Acknowledge(kind, selection) => {
+                self.clients[client].acknowledge_some(*kind, *selection, &mut self.journal)?;
+            }
             Action::Close(ending) => self.close(client, *ending).await?,
             Action::Interrupt => self.interrupt(client).await?,
             Action::Reject(violation) => self.reject(client, violation).await?,
@@ -122,8 +127,10 @@ impl<'a> Player<'a> {
         if self.journal.is_mosquitto() {
             self.clients.iter_mut().filter(|client| client.connection.is_some()).for_each(Client::ping);
         }
-        let missing =
-            |record: &Record| (record.0.len() < expected_count).then(|| "packets are missing".to_owned());
+        let missing = |journal: &Journal| match journal.orphans.first() {
+            Some((_, message)) => Some(format!("no other member has received {message}")),
+            None => (journal.record.0.len() < expected_count).then(|| "packets are missing".to_owned()),
+        };
         Ok(self.exchange(self.patience, missing).await?)
     }
 
@@ -283,10 +290,10 @@ impl<'a> Player<'a> {
         match connect.will.as_ref().filter(|_| ending.keeps_will()) {
             Some(will) if connect.will_wait() >= LONG => _ = self.delayed_wills.insert(client, will.clone()),
             Some(_) => {
-                let missing = |record: &Record| {
+                let missing = |journal: &Journal| {
                     let is_will =
                         |entry: &Entry| matches!(entry.lane, Lane::Subtree(client, _) if client == witness);
-                    (!record.0.iter().any(is_will)).then(|| "the will is missing".to_owned())
+                    (!journal.record.0.iter().any(is_will)).then(|| "the will is missing".to_owned())
                 };
                 let wait = seconds(connect.will_wait());
                 self.exchange(self.patience + wait, missing).await?;
@@ -305,6 +312,7 @@ impl<'a> Player<'a> {
     /// Ends a connection, and waits until the server has closed its side.
     async fn end(&mut self, client: usize, mut connection: Connection, ending: Ending) -> Result<(), String> {
         let version = self.clients[client].profile.version;
+        let mut is_violation = false;
         match ending {
             Ending::Disconnect => connection.queue(&[0xe0, 0]),
             Ending::DisconnectWithWill => connection.queue(&[0xe0, 1, 0x04]),
@@ -323,11 +331,20 @@ impl<'a> Player<'a> {
             Ending::Violation(violation) => {
                 connection.queue(&(violation.encode)(version, &self.journal.token))
             }
+            Ending::WrongAcknowledgement(kind) => match self.clients[client].wrong_acknowledgement(kind) {
+                Some(packet) => {
+                    connection.queue(&packet);
+                    is_violation = true;
+                }
+                None => connection.shut_down().await?,
+            },
         }
         match (ending, self.drain(connection).await?) {
             (Ending::Violation(violation), last) => self.check_disconnect(client, last, violation.codes),
+            (_, last) if is_violation => self.check_disconnect(client, last, &[PROTOCOL_ERROR]),
             // A server cannot tell whether a client that has closed its socket still reads.
-            (Ending::Fin, Some(Control { kind: Kind::Disconnect, .. })) | (_, None) => Ok(()),
+            (Ending::Fin | Ending::WrongAcknowledgement(_), Some(Control { kind: Kind::Disconnect, .. }))
+            | (_, None) => Ok(()),
             (_, Some(control)) => Err(format!("{control} is unexpected")),
         }
     }
@@ -401,7 +418,14 @@ impl<'a> Player<'a> {
     async fn detach(&mut self, client: usize) -> Result<Connection, String> {
         self.clients[client].ping();
         self.settle().await?;
-        Ok(self.clients[client].connection.take().expect("the client has just been pinged"))
+        let connection = self.clients[client].connection.take().expect("the client has just been pinged");
+        let mut orphans = std::mem::take(&mut self.clients[client].withheld);
+        // A group ends with its last member.
+        orphans.retain(|(lane, _)| self.clients.iter().any(|other| other.is_member(lane)));
+        if !self.journal.is_mosquitto() {
+            self.journal.orphans.extend(orphans);
+        }
+        Ok(connection)
     }
 
     /// Waits until the server closes a connection, and returns its DISCONNECT or CONNACK.
@@ -433,18 +457,18 @@ impl<'a> Player<'a> {
         self.exchange(self.patience, |_| None).await
     }
 
-    /// Exchanges packets until every request has its response and `missing` finds nothing missing in the record.
+    /// Exchanges packets until every request has its response and `missing` finds nothing missing in the journal.
     async fn exchange(
         &mut self,
         patience: Duration,
-        missing: impl Fn(&Record) -> Option<String>,
+        missing: impl Fn(&Journal) -> Option<String>,
     ) -> Result<(), String> {
         loop {
             for connection in self.clients.iter_mut().filter_map(|client| client.connection.as_mut()) {
                 connection.flush().await?;
             }
             let outstanding = self.clients.iter().find_map(Client::outstanding);
-            let Some(problem) = outstanding.or_else(|| missing(&self.journal.record)) else { return Ok(()) };
+            let Some(problem) = outstanding.or_else(|| missing(&self.journal)) else { return Ok(()) };
             let next = poll_fn(|context| {
                 for (index, client) in self.clients.iter_mut().enumerate() {
                     if let Some(Poll::Ready(packet)) =
@@ -473,6 +497,14 @@ impl<'a> Player<'a> {
     fn witness(&self) -> usize {
         self.clients.len() - 1
     }
+}
+
+fn burst(message: &Message) -> Vec<Request> {
+    let numbered = |number| {
+        let payload = [message.payload.clone(), format!("-{number}").into_bytes()].concat();
+        Request::Publish { message: Message { payload, ..message.clone() }, alias: None }
+    };
+    (0..BURST).map(numbered).collect()
 }
 
 fn is_rejection(control: &Control) -> bool {

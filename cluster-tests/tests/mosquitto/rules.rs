@@ -73,7 +73,12 @@ impl Rules {
                 }
                 self.publish(client, message)
             }
-            (Action::Acknowledge(_), _) => require(session.profile.is_manual && session.subtree.is_some()),
+            (Action::Burst(message), _) => {
+                let has_window = |other: &Session| !other.profile.is_manual || other.profile.can_block();
+                require(self.sessions.iter().filter(|other| other.matches(message)).all(has_window))?;
+                self.publish(client, message)
+            }
+            (Action::Acknowledge(..), _) => require(session.may_have_unacknowledged()),
             (Action::Close(ending), _) => self.close(client, *ending),
             (Action::Interrupt, Some(connect)) => {
                 require(connect.will.is_some() && connect.will_wait() == SHORT_DELAY)
@@ -114,6 +119,7 @@ impl Rules {
             }
             // Only the will shows that the server has noticed a reset.
             Ending::Reset => connect.will.is_some() && connect.will_wait() == 0,
+            Ending::WrongAcknowledgement(_) => session.may_have_unacknowledged(),
             _ => true,
         })?;
         if connect.expiry <= SHORT_EXPIRY || matches!(ending, Ending::DisconnectAndExpire) {
@@ -137,6 +143,7 @@ impl Rules {
                 let session = &self.sessions[client];
                 let may_have_backlog = session.profile.can_block() && session.subtree.is_some();
                 require(!has_changed_filters && !is_receiving && !may_have_backlog)?;
+                require(session.stuck_filter().is_none())?;
                 has_changed_filters = true;
             }
             match request {
@@ -178,7 +185,7 @@ impl Rules {
             session.filters.push(filter.clone());
             // Without subscription identifiers, the subscription that a message belongs to must be the only one.
             let is_ambiguous = session.filters.len() > 1 && session.filters.iter().any(Filter::is_shared);
-            require(session.profile.version == Version::V5 || !is_ambiguous)?;
+            require(session.profile.version == Version::V5 && !session.profile.is_manual || !is_ambiguous)?;
             for (topic, publisher) in self.retained.iter().filter(|(topic, _)| filter.matches(topic)) {
                 // The standard does not say whether No Local applies to retained messages.
                 require(!filter.no_local || *publisher != client)?;
@@ -197,21 +204,29 @@ impl Rules {
     fn join(&self, client: usize, filter: &Filter) -> Option<()> {
         // Mosquitto delivers nothing to a shared subscription for topics that start with `$`.
         require(!filter.text.contains("/$x/"))?;
-        let Session { profile, connection, .. } = &self.sessions[client];
+        let Session { profile, connection, subtree, .. } = &self.sessions[client];
         let connect = connection.as_ref()?;
-        require(
-            connect.expiry == 0 && connect.will.is_none() && !profile.is_manual && !profile.has_size_limit,
-        )?;
-        let mut members =
-            self.sessions.iter().filter(|other| other.filters.iter().any(|its| its.text == filter.text));
-        require(
-            members.all(|member| (member.profile.version == Version::V5) == (profile.version == Version::V5)),
-        )
+        require(connect.expiry == 0 && connect.will.is_none() && !profile.has_size_limit)?;
+        if profile.is_manual {
+            // The other members must be able to take over the messages of a stuck member.
+            require(subtree.is_none() && self.members(filter).all(|member| !member.profile.is_manual))?;
+        }
+        let is_v5 = profile.version == Version::V5;
+        require(self.members(filter).all(|member| (member.profile.version == Version::V5) == is_v5))
+    }
+
+    fn members(&self, filter: &Filter) -> impl Iterator<Item = &Session> {
+        self.sessions.iter().filter(|session| session.filters.iter().any(|its| its.text == filter.text))
     }
 
     fn publish(&mut self, publisher: usize, message: &Message) -> Option<()> {
         let expires = message.expiry() == Some(SHORT_EXPIRY);
         require(!expires || !self.watched.contains(&message.topic))?;
+        for stuck in self.sessions.iter().filter(|session| session.profile.can_block()) {
+            // Banyan skips a member whose window is full, so the message must have another receiver.
+            let filter = stuck.stuck_filter().filter(|filter| filter.matches(&message.topic));
+            require(filter.is_none_or(|filter| self.members(filter).count() > 1))?;
+        }
         for (client, session) in self.sessions.iter_mut().enumerate() {
             if expires {
                 // A message that expires on its way to a connected client may or may not arrive.
@@ -237,6 +252,15 @@ impl Session {
 
     fn end(&mut self) {
         *self = Session::new(self.profile);
+    }
+
+    fn may_have_unacknowledged(&self) -> bool {
+        self.profile.is_manual && self.subtree.is_some()
+    }
+
+    /// Returns the only subscription of a stuck member: a client in a group that never acknowledges a message.
+    fn stuck_filter(&self) -> Option<&Filter> {
+        self.filters.iter().find(|filter| self.profile.is_manual && filter.is_shared())
     }
 
     fn matches(&self, message: &Message) -> bool {

@@ -18,6 +18,10 @@ pub(crate) const SHORT_DELAY: u32 = 2;
 pub(crate) const LONG: u32 = 3600;
 /// The Maximum Packet Size of a client that has one. Generated messages are either much smaller or larger.
 pub(crate) const PACKET_SIZE_MAX: u32 = 1000;
+/// Banyan's window for a client without a Receive Maximum: the default of `mqtt.in_flight_max`.
+pub(crate) const WINDOW: u16 = 100;
+/// The number of messages in an [`Action::Burst`]. It stays below the server's Receive Maximum, and two fill a window.
+pub(crate) const BURST: u16 = WINDOW / 2 + 2;
 
 #[derive(Clone)]
 pub(crate) struct Scenario {
@@ -29,8 +33,10 @@ pub(crate) struct Scenario {
 #[derive(Clone, Copy)]
 pub(crate) struct Profile {
     pub(crate) version: Version,
-    /// The client acknowledges a message only in an [`Action::Acknowledge`].
+    /// The client acknowledges a message only in an [`Action::Acknowledge`], and never as a member of a group.
     pub(crate) is_manual: bool,
+    /// The client may receive more than [`WINDOW`] messages without acknowledging them.
+    pub(crate) fills_window: bool,
     pub(crate) receive_maximum: Option<u16>,
     pub(crate) has_size_limit: bool,
     /// The client sends an empty client ID.
@@ -42,15 +48,21 @@ impl Profile {
         Profile {
             version,
             is_manual: false,
+            fills_window: false,
             receive_maximum: None,
             has_size_limit: false,
             is_anonymous: false,
         }
     }
 
+    /// Returns the maximum number of unacknowledged messages, if a scenario can reach it.
+    pub(crate) fn window(&self) -> Option<u16> {
+        self.receive_maximum.or(self.fills_window.then_some(WINDOW))
+    }
+
     /// Returns true if messages for the client can wait at the server from one step to the next.
     pub(crate) fn can_block(&self) -> bool {
-        self.is_manual && self.receive_maximum.is_some()
+        self.is_manual && self.window().is_some()
     }
 }
 
@@ -68,8 +80,11 @@ pub(crate) enum Action {
     Send(Vec<Request>),
     /// Publishes a message with QoS 2 and repeats a part of the exchange.
     Retry(Message, Retry),
-    /// Sends this acknowledgement for the oldest message that needs it, or else the oldest message's next one.
-    Acknowledge(Kind),
+    /// Publishes [`BURST`] messages with QoS 1 in one write. Their payloads are this one followed by a number.
+    Burst(Message),
+    /// Sends this acknowledgement for a selection of the messages that need it. If none does, selects from all messages,
+    /// and sends their next acknowledgements.
+    Acknowledge(Kind, Selection),
     /// Ends the connection, and waits for the short timers that this starts.
     Close(Ending),
     /// Loses the connection, resumes the session within the will delay, and waits until the delay has passed.
@@ -78,6 +93,16 @@ pub(crate) enum Action {
     Reject(&'static Violation),
     /// Sends itself a message through the subtree of this first level, which flushes out unexpected messages.
     Marker(String),
+}
+
+/// A choice among a client's unacknowledged messages.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Selection {
+    Oldest,
+    Middle,
+    Newest,
+    /// All except the oldest, starting with the newest.
+    AllButOldest,
 }
 
 #[derive(Clone)]
@@ -178,6 +203,8 @@ pub(crate) enum Ending {
     Reset,
     /// The client sends a packet for which the server must close the connection.
     Violation(&'static Violation),
+    /// The client sends this acknowledgement for the oldest message for which it is wrong, or else closes its socket.
+    WrongAcknowledgement(Kind),
 }
 
 impl Ending {
@@ -219,6 +246,7 @@ impl fmt::Display for Profile {
             write!(f, " maximum-packet-size={PACKET_SIZE_MAX}")?;
         }
         f.write_str(if self.is_manual { ", withholds acknowledgements" } else { "" })?;
+        f.write_str(if self.fills_window { ", may fill its window" } else { "" })?;
         f.write_str(if self.is_anonymous { ", has an empty client ID" } else { "" })
     }
 }
@@ -237,13 +265,19 @@ impl fmt::Display for Action {
                 f.write_str(&requests.iter().map(Request::to_string).collect::<Vec<_>>().join(CONTINUATION))
             }
             Action::Retry(message, retry) => write!(f, "PUBLISH {message}, with the retry {retry:?}"),
-            Action::Acknowledge(kind) => write!(f, "sends the next {kind}, or else any next acknowledgement"),
+            Action::Burst(message) => write!(f, "PUBLISH {message}, {BURST} times with numbered payloads"),
+            Action::Acknowledge(kind, selection) => {
+                write!(f, "sends {kind}, or else any next acknowledgement, for {selection:?}")
+            }
             Action::Close(Ending::Disconnect) => f.write_str("DISCONNECT"),
             Action::Close(Ending::DisconnectWithWill) => f.write_str("DISCONNECT 0x04"),
             Action::Close(Ending::DisconnectAndExpire) => f.write_str("DISCONNECT session-expiry=0"),
             Action::Close(Ending::Fin) => f.write_str("closes its socket"),
             Action::Close(Ending::Reset) => f.write_str("resets its connection"),
             Action::Close(Ending::Violation(violation)) => write!(f, "sends {}", violation.name),
+            Action::Close(Ending::WrongAcknowledgement(kind)) => {
+                write!(f, "sends {kind} for a message that needs another type, or else closes its socket")
+            }
             Action::Interrupt => f.write_str("closes its socket, resumes at the other edge, and waits"),
             Action::Reject(violation) => write!(f, "opens another connection with {}", violation.name),
             Action::Marker(level) => write!(f, "sends itself a marker below {}", quoted(level)),

@@ -1,5 +1,7 @@
 //! The servers under test: Mosquitto as a process, a Banyan cluster, or servers that are already running.
 
+use std::fs::File;
+use std::io::Write;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
@@ -15,14 +17,18 @@ use tokio::net::TcpStream;
 
 /// With `allow_duplicate_messages`, Mosquitto sends a copy for each overlapping subscription in every version. Without
 /// it, an MQTT 3 client receives one copy with the QoS of an arbitrary subscription, which violates MQTT-3.3.5-1.
+/// No scenario fills its window, which it exceeds after most acknowledgements.
 const MOSQUITTO_SETTINGS: &str = "\
 allow_anonymous true
 allow_duplicate_messages true
-max_inflight_messages 100
+max_inflight_messages 1000
 max_packet_size 1048576
 set_tcp_nodelay true
 connection_messages false
 ";
+
+/// The settings of `[mqtt]` that `banyan init` writes, and whose defaults differ.
+const BANYAN_SETTINGS: [(&str, &str); 2] = [("drop_overtaken", "false"), ("queue_messages_max", "1000")];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Product {
@@ -76,7 +82,10 @@ impl Server {
     pub(crate) async fn banyan(planted: Option<&'static str>) -> Server {
         // On a busy machine, another node than the preferred one may win the first election of a shard.
         let config = Config { mqtt: true, planted, leader_return_ms: 1_000, ..Config::default() };
-        let cluster = Cluster::start(binaries::build(), config).await;
+        let mut cluster = Cluster::prepare(binaries::build(), config);
+        (0..2).for_each(|edge| add_settings(&cluster.folder().join(format!("edge-{edge}.toml"))));
+        cluster.start_all();
+        cluster.wait_ready().await;
         // After the transfer to the preferred node, a shared subscription may repeat messages.
         eventually(TIMEOUT, async || {
             has_final_leaders(&cluster).await.then_some(()).ok_or("leaders are moving")
@@ -102,6 +111,20 @@ impl Server {
     /// Returns the address of an edge. The numbers wrap around.
     pub(crate) fn address(&self, edge: usize) -> SocketAddr {
         self.addresses[edge % self.addresses.len()]
+    }
+}
+
+/// Appends [`BANYAN_SETTINGS`] to an edge's file, whose last table is `[mqtt]`. An earlier release gets only those that it
+/// knows.
+fn add_settings(path: &Path) {
+    let mut command = Command::new(&binaries::build().edge);
+    let output =
+        command.args(["--print-config", "--config"]).arg(path).output().expect("the edge can be run");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let known = String::from_utf8_lossy(&output.stdout);
+    let mut file = File::options().append(true).open(path).expect("the edge has a configuration file");
+    for (name, value) in BANYAN_SETTINGS.into_iter().filter(|(name, _)| known.contains(name)) {
+        writeln!(file, "{name} = {value}").expect("the file is writable");
     }
 }
 
