@@ -9,8 +9,8 @@ use prost::Message;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Messages that hold secrets. Their `Debug` is written by hand.
-const SECRETS: [&str; 6] =
-    ["ResolvedKey", "Bootstrap", "OpenConnection", "ProvisionedKey", "RotatedKey", "DeviceSecret"];
+const SECRETS: [&str; 7] =
+    ["ResolvedKey", "Bootstrap", "OpenConnection", "ProvisionedKey", "RotatedKey", "DeviceSecret", "AccountSecret"];
 
 fn main() -> Result<(), Box<dyn Error>> {
     let package = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");

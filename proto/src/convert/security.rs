@@ -62,6 +62,12 @@ impl fmt::Debug for v1::DeviceSecret {
     }
 }
 
+impl fmt::Debug for v1::AccountSecret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AccountSecret").finish_non_exhaustive()
+    }
+}
+
 /// Reads a key reference.
 ///
 /// # Errors

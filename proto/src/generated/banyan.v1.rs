@@ -2248,6 +2248,7 @@ pub struct DeviceAccount {
 }
 /// A hash replaces `secret`, because an older edge would take a `secret` without a password for the empty password.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
 pub struct AccountSecret {
     #[prost(message, optional, tag = "1")]
     pub secret: ::core::option::Option<DeviceSecret>,
@@ -3747,6 +3748,12 @@ pub struct MqttSubscription {
     pub group: ::prost::alloc::string::String,
     #[prost(uint64, tag = "8")]
     pub group_number: u64,
+    /// For a shared subscription of a member of a space: the member as in `MqttCreation`, and its incarnation in the registry. They
+    /// require the feature `mqtt-queues`.
+    #[prost(fixed64, tag = "9")]
+    pub member: u64,
+    #[prost(sint64, tag = "10")]
+    pub incarnation: i64,
 }
 /// What a persistent session has received.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -88,6 +88,8 @@ pub struct ClientTopics {
     is_confined: bool,
     /// A hash of the name of such a member, or else 0.
     member: u64,
+    /// The incarnation of such a member in the registry.
+    incarnation: i64,
     /// `None` if no ACL applies.
     acl: Option<Box<ClientAcl>>,
 }
@@ -176,6 +178,7 @@ impl Topics {
                 session_creator: None,
                 is_confined,
                 member: if is_confined { xxh3_64(name.as_bytes()).max(1) } else { 0 },
+                incarnation,
                 acl: space.acl.as_ref().map(|acl| acl.for_client(user.unwrap_or(name), client_id)),
             };
         }
@@ -196,6 +199,7 @@ impl Topics {
             session_creator: home.is_none().then(|| Entity(scl.base.clone())),
             is_confined: false,
             member: 0,
+            incarnation: 0,
             own: None,
             acl: None,
         }
@@ -211,6 +215,11 @@ impl ClientTopics {
     /// Returns the number under which the nodes count the new containers of a space's member, or 0 for any other client.
     pub(crate) fn member(&self) -> u64 {
         self.member
+    }
+
+    /// Returns the incarnation of a space's member in the registry, or 0 for any other client.
+    pub(crate) fn incarnation(&self) -> i64 {
+        self.incarnation
     }
 
     /// Returns the container of the client's session.

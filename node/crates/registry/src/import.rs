@@ -164,6 +164,11 @@ impl NewDevice {
         device::check_name(&self.name)?;
         device::check_login("user", &self.logins.user)?;
         device::check_login("certificate", &self.logins.certificate)?;
+        if self.has_hash() && self.protocol == Some(Protocol::OmaDm) {
+            return Err(
+                "an OMA DM server authenticates itself with the password, so it cannot use a hash".to_owned()
+            );
+        }
         if self.has_hash() && self.protocol.is_some_and(Protocol::uses_key) {
             return Err(
                 "DTLS needs the key itself, so a password hash cannot be used with this protocol".to_owned()

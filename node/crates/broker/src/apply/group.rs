@@ -66,7 +66,7 @@ impl<V: TreeView> Context<'_, V> {
     }
 
     /// Returns true if the group has a member. Removes the members that it passes whose session a client has deleted
-    /// through the tree.
+    /// through the tree, and those of a deleted device whose name the subscriber now has.
     fn has_member(&mut self, session: &Path, subscription: &v1::MqttSubscription) -> Result<bool, V::Error> {
         let prefix = records::suffix(MEMBER, &records::digest(&subscription.group));
         let members = Range::broker(&sessions_of(session), &prefix);
@@ -77,8 +77,16 @@ impl<V: TreeView> Context<'_, V> {
                 ControlFlow::Break(())
             })?;
             let Some(member) = first else { return Ok(false) };
-            if self.tree.view().has(&subscriptions::key(&member, &records::digest(&subscription.filter)))? {
-                return Ok(true);
+            let key = subscriptions::key(&member, &records::digest(&subscription.filter));
+            match records::get::<v1::MqttSubscription, _>(self.tree.view(), &key)? {
+                Some(other)
+                    if other.member == subscription.member
+                        && other.incarnation < subscription.incarnation =>
+                {
+                    self.tree.delete(key);
+                }
+                Some(_) => return Ok(true),
+                None => {}
             }
             self.tree.delete(member_key(&member, subscription));
         }

@@ -256,6 +256,9 @@ fn clear_queue_fields(operation: &mut v1::BrokerOperation) {
     let publish = match &mut operation.kind {
         Some(Kind::Publish(publish)) => Some(&mut **publish),
         Some(Kind::Connect(connect)) => connect.will.as_mut().and_then(|will| will.publish.as_mut()),
+        Some(Kind::Save(save)) => {
+            return save.subscribe.iter_mut().for_each(|one| (one.member, one.incarnation) = (0, 0));
+        }
         Some(Kind::Release(release)) => {
             return release.writer.iter_mut().for_each(|writer| writer.offline_seconds_max = 0);
         }

@@ -13,6 +13,7 @@ use crate::{
         message::{ActiveSubscription, scopes, slots_of},
         system,
     },
+    topics::ClientTopics,
 };
 use banyan_broker::Position;
 use banyan_model::Path;
@@ -217,7 +218,7 @@ impl Session {
             }
             if self.store.is_persistent || entry.subscription.filter.share().is_some() {
                 subscribing.stored.push(filter.clone());
-                stored.push(stored_form(&entry.subscription, &self.topics.owner().0));
+                stored.push(stored_form(&entry.subscription, &self.topics));
             }
         }
         if stored.is_empty() {
@@ -352,7 +353,7 @@ fn group_name(owner: &str, filter: &str) -> String {
 
 fn stored_form(
     ActiveSubscription { options, filter, since, .. }: &ActiveSubscription,
-    owner: &str,
+    topics: &ClientTopics,
 ) -> v1::MqttSubscription {
     v1::MqttSubscription {
         filter: options.filter.clone(),
@@ -361,7 +362,9 @@ fn stored_form(
         retain_as_published: options.keeps_retain_flag,
         identifier: options.identifier.map_or(0, NonZeroU32::get),
         since: since.as_ref().map(Into::into),
-        group: filter.share().map(|_| group_name(owner, &options.filter)).unwrap_or_default(),
+        group: filter.share().map(|_| group_name(&topics.owner().0, &options.filter)).unwrap_or_default(),
         group_number: 0,
+        member: filter.share().map_or(0, |_| topics.member()),
+        incarnation: filter.share().map_or(0, |_| topics.incarnation()),
     }
 }

@@ -90,6 +90,7 @@ fn a_hash_that_cannot_be_verified_is_rejected_without_being_quoted() {
         ("a:$argon2id$v=19$m=47104,t=1,p=1$AAAA$AAAA".to_owned(), None, "Argon2"),
         (format!("b:{SHA512}\na:hunter2"), None, "mosquitto_passwd -U"),
         (format!("name,protocol,password\na,lwm2m,{SHA512}"), None, "DTLS"),
+        (format!("name,protocol,password\na,oma-dm,{SHA512}"), None, "OMA DM"),
     ] {
         let [rejected] = file(&text, scheme).rejected.try_into().unwrap();
         assert!(rejected.reason.contains(reason), "{text}: {}", rejected.reason);
