@@ -62,6 +62,8 @@ pub struct Config {
     pub mqtt: bool,
     /// Makes edges also serve oneM2M, under its default names. Default: no.
     pub onem2m: bool,
+    /// Further lines of the edges' `[onem2m]` section.
+    pub onem2m_settings: &'static str,
     /// Makes edges listen for CoAP and LwM2M: [`Cluster::coap`](super::Cluster::coap). Default: no.
     pub coap: bool,
     /// Makes edges listen for TR-069 and OMA DM: [`Cluster::managed_devices`](super::Cluster::managed_devices). Default:
@@ -134,6 +136,7 @@ impl Default for Config {
             mid_address: "127.0.0.1".to_owned(),
             mqtt: false,
             onem2m: false,
+            onem2m_settings: "",
             coap: false,
             managed_devices: false,
             coap_settings: String::new(),

@@ -117,6 +117,7 @@ impl Cluster {
                 let mut text = edge_config(&config, &http[i], &edge_admin[i], founders, &mids[i]);
                 if config.onem2m {
                     text.push_str("\n[onem2m]\nenabled = true\n");
+                    text.push_str(config.onem2m_settings);
                 }
                 if config.mqtt {
                     text.push_str(&format!("\n[mqtt]\nlisten = {:?}\n", mqtt[i]));

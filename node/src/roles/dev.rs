@@ -506,6 +506,7 @@ fn edge_config(arguments: &Arguments, nodes: &[SocketAddr], people: PathBuf) -> 
         onem2m: banyan_edge::config::OneM2m {
             enabled: true,
             without_rights: arguments.open,
+            accept_unknown_cnd: true,
             ..Default::default()
         },
         cors: banyan_edge::config::Cors { origins: PAGES.map(str::to_owned).to_vec() },

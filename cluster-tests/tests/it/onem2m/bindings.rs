@@ -363,6 +363,60 @@ fn an_mqtt_client_speaks_and_listens_only_for_itself() {
     });
 }
 
+#[test]
+fn the_path_of_an_mqtt_target_is_a_topic_of_the_subscriber() {
+    beside(LIMIT, || async {
+        let cluster = cluster(Config { tokens: true, ..config() }).await;
+        let log_in = async |id: &str, edge| {
+            let output = cluster.ctl(&["token", "create", "--for", id], 0).await.expect("a token is created");
+            let token = output.split_whitespace().find(|word| word.starts_with("bny_")).expect("a token");
+            let mut client = Connection::log_in(cluster.mqtt(edge), id, token).await.expect("a CONNACK");
+            client.subscribe("/oneM2M/resp/#", QoS::AtLeastOnce).await.expect("a SUBACK");
+            let own = format!("/oneM2M/req/{id}/id-in/json");
+            assert_eq!(request(&mut client, &own, &create(id, "cse-in", 2, ae(id))).await.1["rsc"], 2001);
+            client.subscribe("#", QoS::AtLeastOnce).await.expect("a SUBACK");
+            (client, token.to_owned())
+        };
+        let (mut listener, token) = log_in("Ca", 1).await;
+        let (mut other, _) = log_in("Cb", 0).await;
+        let headers = format!("X-M2M-Origin: Ca\r\nX-M2M-RVI: 3\r\nAuthorization: Bearer {token}\r\n");
+        let mut owner = Application::with_headers(&cluster.edges()[0], headers);
+        let mut subscribe = async |container: &str, target: &str, nct: u8| {
+            let parent = json!({ "m2m:cnt": { "rn": container } });
+            owner.create("Ca", 3, &parent).await.expect("a response").expect(2001);
+            let subscription = json!({ "m2m:sub": { "enc": { "net": [3] }, "nct": nct, "nu": [format!("mqtt://broker/{target}")] } });
+            let code =
+                owner.create(&format!("Ca/{container}"), 23, &subscription).await.expect("a response").code;
+            store(&mut owner, &format!("Ca/{container}"), container).await;
+            code
+        };
+        let mut next = async |wanted: &str| loop {
+            let message = listener.receive().await.expect("a message");
+            listener.acknowledge(&message).await.expect("the connection is open");
+            if message.topic == wanted && message.payload.contains("m2m:sgn") {
+                break serde_json::from_str::<Json>(&message.payload).expect("JSON");
+            }
+        };
+        for (container, topic) in [("one", "site/alarms"), ("two", "alarms")] {
+            assert_eq!(subscribe(container, topic, 1).await, 2001);
+            assert_eq!(value_in(&next(topic).await), container);
+        }
+        assert_eq!(subscribe("invalid", "site/+/alarms", 1).await, 4000);
+        assert_eq!(subscribe("foreign", "$apps/Cb/alarms", 1).await, 2001);
+        assert!(timeout(QUIET, other.receive()).await.is_err(), "Ca has published to a topic of Cb");
+
+        // The broker stores this notification in the container that the subscription watches.
+        assert_eq!(subscribe("echo", "echo", 3).await, 2001);
+        next("echo").await;
+        assert!(timeout(QUIET, next("echo")).await.is_err(), "a notification has caused another one");
+
+        // A receiver with the name of the topic is still notified.
+        listener.subscribe("/oneM2M/req/id-in/alarms/json", QoS::AtLeastOnce).await.expect("a SUBACK");
+        store(&mut owner, "Ca/two", "3").await;
+        while listener.receive().await.expect("a message").topic != "/oneM2M/req/id-in/alarms/json" {}
+    });
+}
+
 struct WebSocket(WebSocketStream<TcpStream>);
 
 impl WebSocket {

@@ -1,10 +1,10 @@
-//! A gateway behind NAT receives forwarded requests through its pollingChannel, and its responses are relayed.
+//! A gateway or an application behind NAT receives requests through its pollingChannel, and responds there.
 
 use std::time::Duration;
 
 use cluster_tests::cluster::Config;
 use cluster_tests::onem2m::Application;
-use serde_json::json;
+use serde_json::{Value as Json, json};
 
 use crate::support::{beside, cluster};
 
@@ -47,5 +47,38 @@ fn a_request_reaches_a_gateway_through_its_polling_channel() {
         let uri = format!("{CHANNEL}/pcu");
         gateway.send("POST", &uri, "", &late).await.expect("a response").expect(4004);
         client.send("POST", &uri, "", &late).await.expect("a response").expect(4103);
+    });
+}
+
+#[test]
+fn a_subscription_needs_the_consent_of_an_application_that_polls() {
+    beside(Duration::from_secs(120), || async {
+        let cluster = cluster(Config { onem2m: true, ..Config::default() }).await;
+        let edges = cluster.edges();
+        let mut target = Application::new(&edges[1], "Cpoller");
+        let mut subscriber = Application::new(&edges[0], "CAdmin");
+        let registration = json!({ "m2m:ae": { "api": "Npoller", "rr": false, "srv": ["3"] } });
+        target.create("cse-in", 2, &registration).await.expect("a response").expect(2001);
+        target
+            .create("Cpoller", 15, &json!({ "m2m:pch": { "rn": "h" } }))
+            .await
+            .expect("a response")
+            .expect(2001);
+        let subscription = json!({ "m2m:sub": { "rn": "s", "nu": ["Cpoller"] } });
+
+        let respond_without_status = async {
+            target.retrieve("Cpoller/h/pcu").await.expect("a response").expect(2000);
+            target.send("POST", "Cpoller/h/pcu", "", "").await.expect("a response");
+        };
+        let (response, ()) =
+            tokio::join!(subscriber.create("Cpoller", 23, &subscription), respond_without_status);
+        response.expect("a response").expect(5204);
+        for (consent, code) in [(4103, 5204), (2000, 2001)] {
+            let create = subscriber.create("Cpoller", 23, &subscription);
+            let (response, request) =
+                tokio::join!(create, target.respond_to_next("Cpoller/h", consent, &Json::Null));
+            assert_eq!(request["pc"]["m2m:sgn"]["vrq"], true);
+            response.expect("a response").expect(code);
+        }
     });
 }

@@ -1,5 +1,7 @@
 //! Items for the other crates of this workspace. The compatibility promise does not cover them.
 
+pub use crate::onem2m::definitions::specializations::unvalidated_definition;
+pub use crate::onem2m::primitive::has_empty_targets;
 pub use crate::readings::batch::read_message;
 pub use crate::readings::footprint::Footprint;
 pub use crate::readings::origin::{set_origin, split_origin};

@@ -6,7 +6,7 @@
 use banyan_model::{Entity, Refusal};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use std::net::SocketAddr;
+use std::{net::SocketAddr, sync::Weak};
 use tokio::sync::{mpsc, oneshot};
 
 /// An additional API for the resource tree, on the MQTT listeners.
@@ -14,8 +14,28 @@ pub trait TopicApi: Send + Sync {
     /// Returns the first levels of the API's topics, with a final slash.
     fn prefix(&self) -> &'static str;
 
+    /// Tells the API where it can publish ordinary messages. Called once, if the edge has an MQTT listener.
+    fn attach(&self, broker: Weak<dyn TopicBroker>);
+
     /// Registers a connection that has started to use the API's topics.
     fn connect(&self, client: TopicClient) -> Box<dyn TopicConnection>;
+}
+
+/// Publishes ordinary messages for an entity, with the topics and the permissions that its own connection would have.
+pub trait TopicBroker: Send + Sync {
+    /// Checks a topic without publishing to it.
+    ///
+    /// # Errors
+    /// `PermissionDenied` if the entity may not publish to the topic, and `BadRequest` if the topic is invalid.
+    fn check(&self, entity: &Entity, topic: &str) -> Result<(), Refusal>;
+
+    /// Publishes a message with QoS 1. The future succeeds once the message is stored.
+    fn publish(
+        &self,
+        entity: &Entity,
+        topic: &str,
+        payload: Bytes,
+    ) -> BoxFuture<'static, Result<(), Refusal>>;
 }
 
 /// An authenticated MQTT connection.

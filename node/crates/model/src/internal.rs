@@ -8,6 +8,22 @@ pub use crate::reason::{Reason, named_attribute, relay_response, relayed_status,
 pub use crate::remote_entity::{entity_path, is_ambiguous, normalized_entity, possible_link};
 pub use crate::uplink::{ANNOUNCE_AGAIN, UPLINK_ENTRY, is_container_contact};
 
+/// References that are bound to their targets.
+pub mod binding {
+    pub use crate::access::bound::bound_right;
+    pub use crate::apply::bound::apply_bound;
+    pub use crate::binding::{Binding, BoundTarget, bindings, referenced_by, target_path, with_creator};
+}
+
+/// What the conditions and attribute lists of oneM2M rules need beyond the request that is being checked.
+pub mod access_context {
+    pub use crate::access::permitted::permitted_attributes;
+    pub use crate::onem2m::context::{
+        accept_partial, accepts_partial, permitted, set_permitted, store_subscriber, subscriber,
+    };
+}
+pub use crate::space::{is_marked_partition, partition_mark};
+
 /// Deletions that take several log entries.
 pub mod deletion {
     pub use crate::apply::deletion_step::{apply_step, enable_steps};
@@ -37,3 +53,6 @@ pub fn state_depth(key: &[u8]) -> Option<usize> {
 pub fn mark_readings_type(instance: &mut crate::Representation, readings_type: String) {
     crate::forwarded::mark_readings_type(instance, readings_type);
 }
+
+/// Marks a flexContainer whose `cs` includes the names of its attributes. Release 0.4.0 cannot read a record that has it.
+pub const SIZE_HAS_NAMES: &str = crate::onem2m::generic::SIZE_HAS_NAMES;

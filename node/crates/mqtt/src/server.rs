@@ -9,6 +9,7 @@
 //!                       <- reads         <- leader            retained and missed messages
 //! ```
 
+mod api_publisher;
 mod batcher;
 mod clients;
 mod content;
@@ -189,7 +190,11 @@ impl Inbound for MqttListeners {
             unreached: Arc::clone(&cluster.forwarder().unreached),
             api: cluster.topic_api.clone(),
         };
-        service.cluster.open(Arc::new(cluster));
+        let cluster = Arc::new(cluster);
+        if let Some(api) = &cluster.api {
+            api.attach(Arc::<Cluster>::downgrade(&cluster));
+        }
+        service.cluster.open(cluster);
         Vec::new()
     }
 }

@@ -30,6 +30,11 @@ pub struct OneM2m {
     /// Disable access control, for scripts written for servers that have none. For evaluation only; requires `open`.
     /// Default false.
     pub without_rights: bool,
+    /// Accept a flexContainer whose `cnd` has no definition, without validating its custom attributes. Default false.
+    pub accept_unknown_cnd: bool,
+    /// Treat requests of release 3 as those of legacy clients, and accept their subscriptions even if a URL does not respond
+    /// to the verification request. For fleets that were written for Mobius. Default false.
+    pub legacy_release_3: bool,
 }
 
 impl Default for OneM2m {
@@ -43,6 +48,8 @@ impl Default for OneM2m {
             own_names: false,
             any_descendants: false,
             without_rights: false,
+            accept_unknown_cnd: false,
+            legacy_release_3: false,
         }
     }
 }

@@ -40,6 +40,7 @@ mod result;
 mod serialization;
 mod specializations;
 mod timing;
+mod topic_target;
 mod websocket;
 mod write;
 
@@ -49,7 +50,7 @@ use crate::{config, metrics::OneM2mCounters};
 use address::Address;
 use answer::{Code, OneM2mResponse};
 use banyan_codec::onem2m::Dialect;
-use banyan_edge_core::{cluster::Forwarder, inbound::ClusterContext};
+use banyan_edge_core::{cluster::Forwarder, inbound::ClusterContext, topics::TopicBroker};
 use banyan_http::identity::Identity;
 use banyan_model::{
     Entity, Path, Scl,
@@ -64,7 +65,7 @@ use names::RootNames;
 use originator::{Client, Originator};
 use parameters::{Operation, Parameters, ResponseType};
 use specializations::SpecializationCache;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 use tokio_util::sync::CancellationToken;
 
 /// Maximum number of concurrent requests that wait for a response from a notification target or another CSE. One
@@ -84,6 +85,8 @@ struct Cse {
     /// HTTP client for notification targets.
     contacts: banyan_http::Client,
     connections: Arc<Connections>,
+    /// Set if this edge has an MQTT listener.
+    broker: OnceLock<Weak<dyn TopicBroker>>,
     specializations: SpecializationCache,
     identity: Arc<dyn Identity>,
     /// The size limit of a WebSocket message.
@@ -102,6 +105,10 @@ struct Cse {
     demands_own_descendants: bool,
     /// The setting `onem2m.without_rights`.
     is_without_rights: bool,
+    /// The setting `onem2m.accept_unknown_cnd`.
+    accepts_unknown_cnd: bool,
+    /// The setting `onem2m.legacy_release_3`.
+    has_legacy_release_3: bool,
 }
 
 /// A oneM2M request that is being processed.
@@ -132,6 +139,7 @@ impl Cse {
             contacts: cluster.contacts.clone(),
             calling: FairPool::new(OUTBOUND_REQUESTS_MAX),
             connections: Arc::default(),
+            broker: OnceLock::new(),
             specializations: SpecializationCache::default(),
             identity: Arc::clone(&cluster.identity),
             message_bytes_max: cluster.body_bytes_max(),
@@ -142,6 +150,8 @@ impl Cse {
             demands_own_name: demands_proof && settings.own_names,
             demands_own_descendants: demands_proof && !settings.any_descendants,
             is_without_rights: settings.without_rights,
+            accepts_unknown_cnd: settings.accept_unknown_cnd,
+            has_legacy_release_3: settings.legacy_release_3,
         }
     }
 
@@ -201,6 +211,12 @@ impl Cse {
     fn has_types_feature(&self) -> bool {
         let map = self.forwarder.client.map();
         map.borrow().as_ref().is_some_and(|map| LaterFeature::OneM2mTypes.is_in(&map.features))
+    }
+
+    /// Returns true if the nodes count the attribute names in the size of a flexContainer, and notify MQTT topics.
+    fn has_topics_and_sizes(&self) -> bool {
+        let map = self.forwarder.client.map();
+        map.borrow().as_ref().is_some_and(|map| LaterFeature::AccessContext.is_in(&map.features))
     }
 
     fn check_types_feature(&self) -> Result<(), OneM2mResponse> {

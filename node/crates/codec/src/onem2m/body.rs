@@ -31,6 +31,8 @@ use std::{borrow::Cow, collections::BTreeMap};
 
 /// Names of virtual resources, which no child can have.
 const RESERVED: [&str; 4] = ["la", "ol", "fopt", "pcu"];
+/// The lists for which an empty value is equivalent to an absent attribute.
+const OPTIONAL_LISTS: [&str; 7] = ["poa", "macp", "csz", "hsl", "ldv", "obis", "obps"];
 /// Maximum number of policies or copies of a resource, and of targets of a subscription.
 const REFERENCES_MAX: usize = 8;
 /// Maximum number of members that are looked up; the operator may allow fewer.
@@ -298,7 +300,7 @@ impl Dialect<'_> {
         let most = if name == extra::MEMBERS { MEMBERS_MAX } else { REFERENCES_MAX };
         match attribute.shape {
             _ if texts.is_empty() && name != extra::MEMBERS => {
-                let is_tolerated = self.is_old && name != extra::TARGETS || name == "poa";
+                let is_tolerated = self.is_old && name != extra::TARGETS || OPTIONAL_LISTS.contains(&name);
                 if is_tolerated {
                     Ok(None)
                 } else {
@@ -459,10 +461,22 @@ fn writable<'a>(
 ) -> Result<&'a AttributeDefinition, Refusal> {
     match of.attribute(name) {
         Some(attribute) if mode(attribute) != Mode::NotPermitted => Ok(attribute),
+        None if is_of_later_release(of, name) => Err(not_implemented(name)),
         None if !["rn", "ri", "pi", "ty", "ct", "lt"].contains(&name) => {
             Err(Refusal::attribute(name, format_args!("is not an attribute of an {}", of.element)))
         }
         _ => Err(Refusal::attribute(name, "cannot be set by this request")),
+    }
+}
+
+/// Returns true for an attribute that a type has from release 4 or 5 on. The tables omit these attributes, because an operator's
+/// flexContainer may have custom attributes with the same names.
+fn is_of_later_release(of: &Definition, name: &str) -> bool {
+    match name {
+        "ast" => of.has_attribute(copies::ADDRESSES) || of.has_attribute(copies::ORIGINAL),
+        "mbis" => of.has_instances,
+        "subi" => of.number % number::ANNOUNCED == number::CONTAINER,
+        _ => false,
     }
 }
 

@@ -63,7 +63,48 @@ impl Dialect<'_> {
                 None => {}
             }
         }
+        if let (false, Some(kind), Some(coordinates)) =
+            (self.is_old, value["typ"].as_i64(), value["crd"].as_str())
+        {
+            check_geometry(name, kind, coordinates)?;
+        }
         Ok(is_changed)
+    }
+}
+
+/// Checks that the coordinates of a location have the form of its geometry type. A polygon is a list of rings, as in GeoJSON, or
+/// a single ring, as ACME expects.
+fn check_geometry(name: &str, kind: i64, coordinates: &str) -> Result<(), Refusal> {
+    fn is_list(value: &Json, length_min: usize, is_item: fn(&Json) -> bool) -> bool {
+        value.as_array().is_some_and(|items| items.len() >= length_min && items.iter().all(is_item))
+    }
+    fn is_point(value: &Json) -> bool {
+        is_list(value, 2, Json::is_number)
+    }
+    fn is_line(value: &Json) -> bool {
+        is_list(value, 2, is_point)
+    }
+    fn is_ring(value: &Json) -> bool {
+        let position = |point: &Json| [0, 1, 2].map(|axis| point[axis].as_f64());
+        is_list(value, 4, is_point)
+            && value.as_array().and_then(|points| points.last()).map(position) == Some(position(&value[0]))
+    }
+    fn is_polygon(value: &Json) -> bool {
+        is_ring(value) || is_list(value, 1, is_ring)
+    }
+    let value = &serde_json::from_str(coordinates).unwrap_or_default();
+    let (is_valid, expected) = match kind {
+        1 => (is_point(value), "one position"),
+        2 => (is_line(value), "a line of at least two positions"),
+        3 => (is_polygon(value), "a closed ring of at least four positions"),
+        4 => (is_list(value, 1, is_point), "a list of positions"),
+        5 => (is_list(value, 1, is_line), "a list of lines"),
+        _ => (is_list(value, 1, is_polygon), "a list of polygons"),
+    };
+    if is_valid {
+        Ok(())
+    } else {
+        Err(Refusal::attribute(name, format_args!("crd: does not match typ {kind}; expected {expected}")))
     }
 }
 

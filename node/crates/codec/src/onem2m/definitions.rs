@@ -4,7 +4,7 @@
 
 mod announced;
 mod built_in;
-mod specializations;
+pub(crate) mod specializations;
 
 pub(super) use built_in::rows;
 pub use specializations::{DefinitionError, Specializations};

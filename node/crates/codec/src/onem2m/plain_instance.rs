@@ -69,7 +69,7 @@ impl Dialect<'_> {
             con: str::from_utf8(&stored.bytes).ok()?,
             cs: view.long("contentSize")?,
             ct: &ct,
-            et: self.time(view.datetime("expirationTime").map_or(NEVER, |time| time.min(NEVER))),
+            et: self.settable_time(view.datetime("expirationTime").map_or(NEVER, |time| time.min(NEVER))),
             lt: &ct,
             // The ID of an instance is that of its container and two more parts.
             pi: ri.rsplitn(3, '.').nth(2)?,

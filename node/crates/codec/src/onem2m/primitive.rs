@@ -131,6 +131,12 @@ impl Primitive {
     }
 }
 
+/// Returns true if a request has an empty list of notification targets for its result.
+pub fn has_empty_targets(request: &Primitive) -> bool {
+    let targets = request.parameters.get("rt").and_then(|response_type| response_type.get("nu"));
+    targets.and_then(Json::as_array).is_some_and(Vec::is_empty)
+}
+
 fn condition(pairs: &mut Vec<(String, String)>, name: &str, value: &Json) -> Result<(), Refusal> {
     let Some((_, prefix)) = ATTRIBUTE_CONDITIONS.iter().find(|(known, _)| *known == name) else {
         return append(pairs, name, value);

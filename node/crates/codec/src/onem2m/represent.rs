@@ -23,6 +23,11 @@ impl Dialect<'_> {
         basic[..length].iter().copied().map(char::from).collect()
     }
 
+    /// Formats a time that a client can set. Such a time usually has no fraction, and is then returned as it was sent.
+    pub(super) fn settable_time(&self, time: Timestamp) -> String {
+        Dialect { is_old: self.is_old || time.0 % 1_000 == 0, ..*self }.time(time)
+    }
+
     /// Formats the times in an attribute of a timeSeries or its event.
     pub(super) fn times(&self, view: &Representation, name: &str) -> Vec<String> {
         series::times(view, name).into_iter().map(|time| self.time(Timestamp(time))).collect()
@@ -113,7 +118,8 @@ impl Dialect<'_> {
                 Value::Text(text) => text.into(),
                 Value::Long(number) => number.into(),
                 Value::Bool(truth) => truth.into(),
-                Value::Datetime(time) => self.time(time).into(),
+                Value::Datetime(time) if matches!(name, "ct" | "lt") => self.time(time).into(),
+                Value::Datetime(time) => self.settable_time(time).into(),
                 Value::List(mut targets) if name == extra::END_TARGET => targets.pop().into(),
                 Value::List(texts) => texts.into(),
                 Value::Struct(permissions) => self.rules(&permissions),

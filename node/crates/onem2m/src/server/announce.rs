@@ -37,6 +37,13 @@ const COPY_WAIT: Duration = Duration::from_secs(2);
 /// Delay before the first check for a new copy. It doubles with each check.
 const FIRST_CHECK: Duration = Duration::from_millis(20);
 
+/// The addresses of the copies that exist before a request.
+#[derive(Default)]
+struct ExistingCopies {
+    own: Vec<String>,
+    of_parent: Vec<String>,
+}
+
 impl Call {
     /// Replaces each entry of `at` by the address of the copy at that CSE, and returns the new addresses. A copy is a child
     /// of the parent's copy, or else of this CSE's CSEBaseAnnc.
@@ -50,19 +57,8 @@ impl Call {
         if wanted.is_empty() {
             return Ok(Vec::new());
         }
-        let target = self.authorize(method, address, resource).await?;
-        if is_fan_out_point(&target.path) {
-            let why = "at: cannot be set through fopt, because each member needs its own copy";
-            return Err(OneM2mResponse::refusal(Code::NOT_IMPLEMENTED, why));
-        }
-        // The target of a CREATE is a collection of the parent.
-        let above = if method == Method::Create {
-            target.path.parent().unwrap_or_default()
-        } else {
-            parent(&target.path)
-        };
-        let above = self.locate_by(&above.into(), self.cse.question(Purpose::Location)).await?.view;
-        let existing = if method == Method::Create { &[] } else { copies::of(&target.view) };
+        let ExistingCopies { own: existing, of_parent } =
+            self.existing_copies(method, address, resource).await?;
         let at = |addresses: &[String], cse: &str| {
             addresses.iter().find(|copy| remote::cse_of(copy) == cse).cloned()
         };
@@ -70,7 +66,7 @@ impl Call {
         for entry in wanted {
             let uri = self.remote_reference(copies::ADDRESSES, entry).await?.unwrap_or_default();
             let cse = remote::cse_of(remote::address(&uri).unwrap_or_default());
-            let copy = match (at(existing, cse), at(copies::of(&above), cse)) {
+            let copy = match (at(&existing, cse), at(&of_parent, cse)) {
                 (Some(copy), _) if copy == *entry || remote::whole_cse(&uri).is_some() => copy,
                 _ if remote::whole_cse(&uri).is_none() => {
                     let why = format!(
@@ -94,6 +90,33 @@ impl Call {
         let new = placed.iter().filter(|copy| !existing.contains(copy)).cloned().collect();
         resource.set(copies::ADDRESSES, Value::List(placed));
         Ok(new)
+    }
+
+    /// Looks up the copies of a resource and of its parent, if the originator may write the resource.
+    async fn existing_copies(
+        &self,
+        method: Method,
+        address: &Address,
+        resource: &Representation,
+    ) -> Result<ExistingCopies, OneM2mResponse> {
+        // CSEBase lists no copies. Besides, a node of release 0.4.0 would create the child instead of checking the permission.
+        if method == Method::Create && address.start.root_collection().is_some() {
+            return Ok(ExistingCopies::default());
+        }
+        let target = self.authorize(method, address, resource).await?;
+        if is_fan_out_point(&target.path) {
+            let why = "at: cannot be set through fopt, because each member needs its own copy";
+            return Err(OneM2mResponse::refusal(Code::NOT_IMPLEMENTED, why));
+        }
+        // The target of a CREATE is a collection of the parent.
+        let above = if method == Method::Create {
+            target.path.parent().unwrap_or_default()
+        } else {
+            parent(&target.path)
+        };
+        let above = self.locate_by(&above.into(), self.cse.question(Purpose::Location)).await?.view;
+        let own = if method == Method::Create { &[] } else { copies::of(&target.view) };
+        Ok(ExistingCopies { own: own.to_vec(), of_parent: copies::of(&above).to_vec() })
     }
 }
 

@@ -144,7 +144,10 @@ impl MccRequest<'_> {
         }
         for (header, text) in &self.headers {
             match header.trim_start_matches("x-m2m-") {
-                "rtu" => primitive["rt"]["nu"] = text.split('&').collect(),
+                "rtu" => {
+                    primitive["rt"]["nu"] = text.split('&').filter(|target| !target.is_empty()).collect()
+                }
+                "vsi" => primitive["vsi"] = text.as_str().into(),
                 // The exchange sets the expiration time.
                 "ret" => {}
                 "rst" => primitive["rset"] = text.as_str().into(),

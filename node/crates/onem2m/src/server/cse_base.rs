@@ -12,6 +12,8 @@ use std::collections::BTreeSet;
 
 /// The ETSI M2M collections whose accessRight decides who may create a child of CSEBase.
 const GOVERNED_COLLECTIONS: [&str; 3] = ["containers", "groups", "accessRights"];
+/// The attributes that the standard allows in a CSEBase, and that this one may lack.
+const OPTIONAL: [&str; 8] = ["acpi", "lbl", "et", "daci", "cstn", "nl", "esi", "loc"];
 
 impl Cse {
     /// Returns the attributes of CSEBase, except for `acpi`.
@@ -32,6 +34,7 @@ impl Call {
         view.set(extra::ADDRESS, Value::Text(self.cse.scl.base.clone()));
         self.check_conditions(&view)?;
         let mut attributes = self.cse.attributes(self.parameters.is_old);
+        self.check_selection("m2m:cb", |name| attributes.contains_key(name) || OPTIONAL.contains(&name))?;
         if self.parameters.selects_policies() {
             let policies = self.cse_base_policies().await?;
             attributes.extend(

@@ -80,7 +80,12 @@ impl Call {
             ("x-m2m-ec", head.timing.category.map(|category| category.to_string())),
             ("x-m2m-gid", head.group_request.clone()),
             ("x-m2m-nm", head.name.clone()),
-            ("x-m2m-rtu", Some(head.result_targets.join("&")).filter(|targets| !targets.is_empty())),
+            (
+                "x-m2m-rtu",
+                Some(head.result_targets.join("&"))
+                    .filter(|targets| !targets.is_empty() || head.has_empty_targets),
+            ),
+            ("x-m2m-vsi", head.vendor.clone()),
         ];
         request.headers.extend(headers.into_iter().filter_map(|(name, value)| Some((name, value?))));
         let response = self.cse.exchange_with(&hop, request).await?;

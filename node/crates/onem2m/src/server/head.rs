@@ -6,7 +6,7 @@ use banyan_model::onem2m::id::CseNames;
 use serde::{Deserialize, Serialize};
 
 /// Marker that follows the CSE-ID in the request identifier of a notification.
-const NOTIFICATION: &str = ".notify.";
+pub(super) const NOTIFICATION: &str = ".notify.";
 
 /// The parameters of a request as they were sent. A non-blocking request stores them, so no field may be renamed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -27,6 +27,15 @@ pub(super) struct Head {
     pub(super) group_request: Option<String>,
     /// The notification targets for the result of a non-blocking request.
     pub(super) result_targets: Vec<String>,
+    /// True if the client has sent an empty list of targets, so that nobody is notified of the result.
+    #[serde(default)]
+    pub(super) has_empty_targets: bool,
+    /// The vendor information (`vsi`).
+    #[serde(default)]
+    pub(super) vendor: Option<String>,
+    /// The setting `onem2m.legacy_release_3`.
+    #[serde(skip)]
+    pub(super) has_legacy_release_3: bool,
     #[serde(skip)]
     pub(super) timing: Timing,
     /// The serialization in which the request was sent.
@@ -35,9 +44,13 @@ pub(super) struct Head {
 }
 
 impl Head {
-    /// Returns true for a legacy client, which specifies no release or a release before 3.
+    /// Returns true for a legacy client, which by default specifies no release or a release before 3.
     pub(super) fn is_old(&self) -> bool {
-        matches!(self.release.as_deref(), None | Some("1" | "2" | "2a"))
+        match self.release.as_deref() {
+            None | Some("1" | "2" | "2a") => true,
+            Some("3") => self.has_legacy_release_3,
+            Some(_) => false,
+        }
     }
 
     /// Returns the release of the request, lowered to one that this CSE announces.

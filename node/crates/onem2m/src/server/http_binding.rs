@@ -47,6 +47,7 @@ pub(super) static REQUEST_SPELLING: LazyLock<HeaderSpelling> = LazyLock::new(|| 
         "X-M2M-GID",
         "X-M2M-NM",
         "X-M2M-RTU",
+        "X-M2M-VSI",
     ])
 });
 /// Size up to which the body of a rejected request is read, so that its connection stays open.
@@ -116,12 +117,10 @@ impl Cse {
         tenant: &mut TenantId,
     ) -> Result<OneM2mResponse, OneM2mResponse> {
         binding.count_source(peer).map_err(|error| OneM2mResponse::over_rate(*error))?;
-        let head = read_head(parts, &self.names)?;
+        let head = read_head(parts, self)?;
         let has_content = !matches!(head.operation, Operation::Retrieve | Operation::Delete);
         if !has_content && !head.is_old() && content_length(&parts.headers).is_some_and(|length| length > 0) {
-            return Err(OneM2mResponse::bad_request(
-                "body: is not allowed in a GET or DELETE; use the query",
-            ));
+            Box::pin(check_empty_body(binding, parts, body)).await?;
         }
         let (mut call, address) = self.admit(head, Client::Http { binding, parts, peer }).await?;
         *tenant = call.originator.tenant;
@@ -146,6 +145,21 @@ impl Cse {
     }
 }
 
+/// Rejects the body of a GET or DELETE, unless it is the empty object that some libraries always send.
+async fn check_empty_body(
+    binding: &EdgeBinding,
+    parts: &Parts,
+    body: &mut Option<RequestBody>,
+) -> Result<(), OneM2mResponse> {
+    if let Some(body) = body.take_if(|_| is_short(&parts.headers)) {
+        let body = binding.read_body(parts, body).await.map_err(|error| OneM2mResponse::from(*error))?;
+        if body.bytes.iter().filter(|byte| !byte.is_ascii_whitespace()).eq(b"{}") {
+            return Ok(());
+        }
+    }
+    Err(OneM2mResponse::bad_request("body: is not allowed in a GET or DELETE; use the query"))
+}
+
 /// Returns true for the CREATE of a contentInstance or a timeSeriesInstance.
 pub(super) fn creates_instance<B>(request: &Request<B>) -> bool {
     let content_type = request.headers().get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
@@ -159,7 +173,8 @@ pub(super) fn via(names: &CseNames) -> String {
     format!("1.1 {}", names.id)
 }
 
-fn read_head(parts: &Parts, names: &CseNames) -> Result<Head, OneM2mResponse> {
+fn read_head(parts: &Parts, cse: &Cse) -> Result<Head, OneM2mResponse> {
+    let names = &cse.names;
     let headers = &parts.headers;
     let owned = |name| Ok::<_, OneM2mResponse>(text(headers, name)?.map(str::to_owned));
     // Most requests have only the three usual headers of oneM2M, which saves a scan for each of the others.
@@ -206,6 +221,10 @@ fn read_head(parts: &Parts, names: &CseNames) -> Result<Head, OneM2mResponse> {
         name: other("x-m2m-nm")?.map(str::to_owned),
         group_request: other("x-m2m-gid")?.map(str::to_owned),
         result_targets: targets.map(str::to_owned).collect(),
+        has_empty_targets: has_others && headers.contains_key("x-m2m-rtu") && other("x-m2m-rtu")?.is_none(),
+        // Only a request resource shows the value, so text that is not ASCII is no reason to reject a request.
+        vendor: other("x-m2m-vsi").unwrap_or_default().map(str::to_owned),
+        has_legacy_release_3: cse.has_legacy_release_3,
         timing: Timing::read(other)?,
         serialization: serialization::of_body(headers, &[]),
     };

@@ -261,7 +261,7 @@ pub(super) fn descendant_link(cse: &str) -> String {
 }
 
 /// Separates a URL from the `user:password@` or `token@` in it, which becomes the value of an Authorization header.
-fn split_credentials(url: &str) -> (String, Option<String>) {
+pub(super) fn split_credentials(url: &str) -> (String, Option<String>) {
     let parts = Uri::parse(url).and_then(|uri| Some((uri.authority.rsplit_once('@')?, uri)));
     let Some(((credentials, host), uri)) = parts else { return (url.to_owned(), None) };
     let decoded = banyan_net::percent::decode(credentials, false).unwrap_or_else(|| credentials.into());

@@ -8,7 +8,7 @@ use super::{
     primitive,
 };
 use banyan_codec::onem2m::{Primitive, Serialization, Specializations};
-use banyan_edge_core::topics::{TopicApi, TopicClient, TopicConnection, TopicMessage};
+use banyan_edge_core::topics::{TopicApi, TopicBroker, TopicClient, TopicConnection, TopicMessage};
 use banyan_model::{
     Refusal,
     onem2m::{event::MQTT_TARGET, id},
@@ -18,7 +18,11 @@ use futures_util::{
     FutureExt,
     future::{BoxFuture, join_all},
 };
-use std::{future::ready, sync::Arc, time::Duration};
+use std::{
+    future::ready,
+    sync::{Arc, Weak},
+    time::Duration,
+};
 use tokio::sync::mpsc;
 
 const PREFIX: &str = "/oneM2M/";
@@ -51,6 +55,10 @@ struct Topic<'a> {
 impl TopicApi for MqttBinding {
     fn prefix(&self) -> &'static str {
         PREFIX
+    }
+
+    fn attach(&self, broker: Weak<dyn TopicBroker>) {
+        self.0.broker.get_or_init(|| broker);
     }
 
     fn connect(&self, TopicClient { entity, address, outgoing }: TopicClient) -> Box<dyn TopicConnection> {
@@ -202,9 +210,18 @@ impl Cse {
             None if path.is_empty() => level_of(originator),
             None => path.to_owned(),
         };
-        let is_level = receiver.len() <= RECEIVER_BYTES_MAX && !receiver.contains(['/', '+', '#', '?']);
-        is_level.then(|| (format!("{MQTT_TARGET}{receiver}"), named))
+        is_receiver(&receiver).then(|| (format!("{MQTT_TARGET}{receiver}"), named))
     }
+}
+
+/// Returns true if a name can be the receiver in the topic of a notification.
+pub(super) fn is_receiver(name: &str) -> bool {
+    name.len() <= RECEIVER_BYTES_MAX && !name.contains(['/', '+', '#', '?'])
+}
+
+/// Returns true if a topic belongs to this binding, even without its first slash.
+pub(super) fn is_binding_topic(topic: &str) -> bool {
+    topic.trim_start_matches('/').starts_with(&PREFIX[1..])
 }
 
 /// Returns true for the URL of an MQTT broker.

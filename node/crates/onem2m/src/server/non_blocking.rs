@@ -73,7 +73,8 @@ impl Call {
         mut request: RequestPrimitive,
     ) -> Result<OneM2mResponse, OneM2mResponse> {
         let is_notified = self.parameters.response_type == ResponseType::Notified;
-        let targets = if is_notified { self.result_targets().await? } else { Vec::new() };
+        let has_targets = is_notified && !self.parameters.head.has_empty_targets;
+        let targets = if has_targets { self.result_targets().await? } else { Vec::new() };
         let id = format!("{:032x}", rand::random::<u128>());
         request.correlation = Some(Correlation { id: id.clone(), contact: targets.first().cloned() });
         let schedule = self.schedule()?;
@@ -183,7 +184,8 @@ impl Cse {
 
     /// Restores a request from its stored note.
     pub(super) fn restore_call(self: &Arc<Cse>, note: Note) -> Result<Call, String> {
-        let Note { head, entity, content, .. } = note;
+        let Note { mut head, entity, content, .. } = note;
+        head.has_legacy_release_3 = self.has_legacy_release_3;
         let originator = Originator { entity: Entity(entity), id: head.from.clone(), ..Originator::nobody() };
         let parameters = Box::new(Parameters::new(head).map_err(|error| error.reason().to_owned())?);
         Ok(Call { cse: Arc::clone(self), parameters, originator, body: content.into() })

@@ -10,7 +10,7 @@ use super::{
     mcc::MccRequest,
     mqtt,
     parameters::Operation,
-    serialization,
+    serialization, topic_target,
 };
 use banyan_codec::onem2m::{Serialization, verbatim};
 use banyan_edge_core::outbound::{Delivery, Outbound, post};
@@ -177,7 +177,13 @@ impl Cse {
 
     async fn send_events(&self, job: &v1::Events, notification: Notification) -> Result<Delivery, String> {
         let events: Result<Vec<Event>, _> = job.events.iter().cloned().map(Event::try_from).collect();
-        let events = events.map_err(|error| error.to_string())?;
+        let mut events = events.map_err(|error| error.to_string())?;
+        if events.first().is_some_and(|event| topic_target::topic_of(&event.target).is_some()) {
+            events = Box::pin(self.without_published_notifications(events)).await?;
+            if events.is_empty() {
+                return Ok(Delivery::answered(notification.job, HttpStatus::OK));
+            }
+        }
         let first @ Event { subscription, subscriber, target, .. } =
             events.first().ok_or("the job contains no events")?;
         if let Some(address) = copies::changed_by(first) {
@@ -204,12 +210,18 @@ impl Cse {
         notification: &Notification,
     ) -> Delivery {
         let (target, named) = serialization::split_target(address);
+        if let Some(topic) = topic_target::topic_of(target) {
+            return Box::pin(self.notify_topic(&topic, named.unwrap_or_default(), contact, notification))
+                .await;
+        }
         if let Some(receiver) = target.strip_prefix(event::MQTT_TARGET) {
-            let published = self.publish(receiver, named.unwrap_or_default(), contact.clone(), notification);
-            return match Box::pin(published).await {
-                Ok(delivery) => delivery,
-                Err(why) => Box::pin(self.relay(address, contact, notification, why)).await,
-            };
+            return Box::pin(self.notify_receiver(
+                receiver,
+                named.unwrap_or_default(),
+                contact,
+                notification,
+            ))
+            .await;
         }
         if let Some(address) = remote::address(target) {
             return Box::pin(self.notify_remote(address, notification)).await;
@@ -294,6 +306,23 @@ impl Cse {
         let mut delivery = self.post(first, others, wanted, notification).await;
         delivery.result.is_elsewhere = delivery.result.http_status == 0;
         delivery
+    }
+
+    /// Sends a notification to the MQTT receiver with this name, at any edge. `contact` is as for [`Cse::deliver`].
+    pub(super) async fn notify_receiver(
+        &self,
+        receiver: &str,
+        wanted: Serialization,
+        contact: RequestPrimitive,
+        notification: &Notification,
+    ) -> Delivery {
+        match self.publish(receiver, wanted, contact.clone(), notification).await {
+            Ok(delivery) => delivery,
+            Err(why) => {
+                let target = serialization::join_target([event::MQTT_TARGET, receiver].concat(), wanted);
+                self.relay(&target, contact, notification, why).await
+            }
+        }
     }
 
     /// Returns the ID or the URL of a resolved target.
@@ -389,6 +418,12 @@ impl Call {
                     "net: 7 cannot be set through fopt",
                 ));
             }
+            let mut topics = event::targets(subscription, extra::TARGETS).filter_map(topic_target::topic_of);
+            if topics.any(|topic| !mqtt::is_receiver(&topic)) {
+                return Err(OneM2mResponse::bad_request(
+                    "nu: an MQTT topic cannot approve an UPDATE; name an AE",
+                ));
+            }
             Box::pin(self.authorize_approver(address)).await?;
         }
         let group = location.path.parent().filter(|_| is_fan_out_point(&location.path));
@@ -399,7 +434,11 @@ impl Call {
         };
         let content =
             self.dialect().verification(&path, location.view.text(extra::ROOT_NAME), &self.originator.id);
-        let notification = Notification { is_verification: true, ..self.cse.notification(RESPONSE_TIMEOUT) };
+        // Legacy servers did not wait for the response of an AE that polls.
+        let needs_decision = !self.parameters.is_old;
+        let notification =
+            Notification { is_verification: true, needs_decision, ..self.cse.notification(RESPONSE_TIMEOUT) };
+        let may_listen_later = self.parameters.is_old && self.cse.has_legacy_release_3;
         let notification = &notification.with(content, self.parameters.head.supported_release());
         // Devices start to listen on MQTT only after they have subscribed.
         let others = event::targets(subscription, extra::TARGETS).filter(|target| {
@@ -411,6 +450,7 @@ impl Call {
             let Delivery { result, .. } = self.cse.deliver(target, contact, notification).await;
             let name = self.cse.name_of_target(target);
             let why = match result.http_status {
+                0 if may_listen_later && !is_application => return Ok(()),
                 0 => {
                     format!("{name} did not respond to the verification request: {}", result.transport_error)
                 }

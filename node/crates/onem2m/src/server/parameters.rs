@@ -86,8 +86,7 @@ pub(super) struct Parameters {
 impl Parameters {
     pub(super) fn new(head: Head) -> Result<Parameters, OneM2mResponse> {
         let is_old = match head.release.as_deref() {
-            None | Some("1" | "2" | "2a") => true,
-            Some("3" | "4" | "5") => false,
+            None | Some("1" | "2" | "2a" | "3" | "4" | "5") => head.is_old(),
             Some(other) => {
                 return Err(OneM2mResponse::refusal(
                     Code::RELEASE_NOT_SUPPORTED,

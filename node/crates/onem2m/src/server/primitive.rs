@@ -8,7 +8,10 @@ use super::{
     parameters::Operation,
     timing::{self, Timing},
 };
-use banyan_codec::onem2m::{Primitive, Serialization, verbatim};
+use banyan_codec::{
+    internal::has_empty_targets,
+    onem2m::{Primitive, Serialization, verbatim},
+};
 use banyan_model::Entity;
 use banyan_net::{TenantId, TenantMemory};
 use banyan_program::internal::process_in_turn;
@@ -75,7 +78,7 @@ impl Cse {
                     .count_source(connected.address)
                     .map_err(|error| OneM2mResponse::over_rate(*error))?;
             }
-            let (mut call, address) = self.admit(head(request, serialization)?, client).await?;
+            let (mut call, address) = self.admit(head(self, request, serialization)?, client).await?;
             application = call.application();
             reader =
                 (call.parameters.head.operation == Operation::Retrieve).then_some(call.originator.tenant);
@@ -136,7 +139,7 @@ impl Cse {
     }
 }
 
-fn head(request: &Primitive, serialization: Serialization) -> Result<Head, OneM2mResponse> {
+fn head(cse: &Cse, request: &Primitive, serialization: Serialization) -> Result<Head, OneM2mResponse> {
     request.check_names()?;
     let operation = match request.text("op") {
         Some("1") => Operation::Create,
@@ -183,6 +186,9 @@ fn head(request: &Primitive, serialization: Serialization) -> Result<Head, OneM2
         name: owned("nm"),
         group_request: owned("gid"),
         result_targets: request.result_targets()?,
+        has_empty_targets: has_empty_targets(request),
+        vendor: owned("vsi"),
+        has_legacy_release_3: cse.has_legacy_release_3,
         timing: Timing::read(|header| Ok(parameter(header)))?,
         serialization,
     })

@@ -16,10 +16,10 @@ use serde_json::json;
 use tokio::{sync::mpsc::Sender, time::timeout_at};
 
 /// A notification as a request primitive.
-struct Message {
+pub(super) struct Message {
     topic: String,
     request_id: String,
-    payload: Bytes,
+    pub(super) payload: Bytes,
 }
 
 impl Cse {
@@ -103,11 +103,11 @@ impl Cse {
     }
 
     /// Returns the entity that the MQTT connections of a client have. In open mode, all of them are the operator's.
-    fn mqtt_entity(&self, client: &Entity) -> Entity {
+    pub(super) fn mqtt_entity(&self, client: &Entity) -> Entity {
         if self.demands_proof { client.clone() } else { Entity(self.scl.base.clone()) }
     }
 
-    fn message(
+    pub(super) fn message(
         &self,
         receiver: &str,
         to: &str,

@@ -7,9 +7,14 @@ use super::{
     parameters::Content,
     request_resource,
 };
+use banyan_codec::onem2m::{Definition, Specializations};
 use banyan_model::{
     Method, Path, Refusal, Representation, StatusCode,
-    onem2m::{address, extra, generic, id::resource_id, types::TYPES},
+    onem2m::{
+        address, extra, generic,
+        id::resource_id,
+        types::{TYPES, Type},
+    },
     onem2m_request::Purpose,
     query::Match,
 };
@@ -18,6 +23,9 @@ use serde_json::{Value as Json, json};
 
 /// Number of resources that one request reads concurrently.
 pub(super) const CONCURRENT_READS_MAX: usize = 32;
+
+/// The attributes that every resource has.
+const UNIVERSAL: [&str; 6] = ["rn", "ri", "pi", "ty", "ct", "lt"];
 
 /// The results of a search.
 pub(super) struct Matches {
@@ -47,9 +55,45 @@ impl Call {
         self.check_short_names("atrl", &self.parameters.attributes).await
     }
 
-    /// Rejects a name in a list of attributes that no type has.
+    /// Rejects a name in `atrl` that the type of a retrieved resource does not have. A type without a definition may have any
+    /// attribute.
+    pub(super) async fn check_selection_of(&self, view: &Representation) -> Result<(), OneM2mResponse> {
+        let (_, element, shown) = self.shown(view)?;
+        let cnd = view.text(generic::SPECIALIZATION);
+        let added = if cnd.is_some() { self.cse.added_specializations().await? } else { Default::default() };
+        let mut all = Definition::built_in()
+            .iter()
+            .chain(added.with_element(&element))
+            .chain(Specializations::built_in().with_element(&element));
+        let Some(of) = all.find(|of| of.element() == element && of.specialization() == cnd) else {
+            return Ok(());
+        };
+        let layout = element.strip_prefix("m2m:").and_then(Type::named);
+        self.check_selection(&element, |name| {
+            of.has_attribute(name)
+                || shown.contains_key(name)
+                || layout.is_some_and(|of| of.attribute(name).is_some())
+        })
+    }
+
+    /// Rejects a name in `atrl` that is neither universal nor an attribute of the element.
+    pub(super) fn check_selection(
+        &self,
+        element: &str,
+        has_attribute: impl Fn(&str) -> bool,
+    ) -> Result<(), OneM2mResponse> {
+        let mut names = self.parameters.attributes.iter().filter(|_| !self.parameters.is_old);
+        match names.find(|name| !UNIVERSAL.contains(&name.as_str()) && !has_attribute(name)) {
+            Some(name) => {
+                Err(OneM2mResponse::bad_request(format!("atrl: {name} is not an attribute of an {element}")))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Rejects a name in a list of attributes that no type has. A flexContainer without a definition may have any name.
     pub(super) async fn check_short_names(&self, list: &str, names: &[String]) -> Result<(), OneM2mResponse> {
-        for name in names.iter().filter(|_| !self.parameters.is_old) {
+        for name in names.iter().filter(|_| !self.parameters.is_old && !self.cse.accepts_unknown_cnd) {
             let is_known = TYPES.iter().any(|of| of.attribute(name).is_some())
                 || request_resource::ATTRIBUTES.contains(&name.as_str())
                 || self.cse.attributes(false).contains_key(name);
@@ -72,7 +116,18 @@ impl Call {
             Content::Addresses | Content::References => {
                 self.execute(address, self.request(Method::Retrieve, Purpose::Search)).await
             }
-            _ => self.execute(address, self.request(Method::Retrieve, Purpose::Operation)).await,
+            _ => {
+                let mut request = self.request(Method::Retrieve, Purpose::Operation);
+                // A condition could reveal the value of an attribute that is not permitted.
+                let parameters = &self.parameters;
+                if parameters.is_plain_retrieve()
+                    && parameters.attributes.is_empty()
+                    && parameters.filter.parameters().is_empty()
+                {
+                    banyan_model::internal::access_context::accept_partial(&mut request);
+                }
+                self.execute(address, request).await
+            }
         }
     }
 

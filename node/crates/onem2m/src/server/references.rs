@@ -60,13 +60,16 @@ impl Call {
         }
         // Until the nodes notify MQTT targets, a legacy client's target is only stored, as in release 0.3.0.
         if mqtt::is_url(url) && (!self.parameters.is_old || self.cse.has_types_feature()) {
+            if let Some(target) = Box::pin(self.topic_target(attribute, url, named.is_some())).await? {
+                return self.with_serialization(target, named);
+            }
             match self.cse.mqtt_target(url, &self.originator.id) {
                 Some((target, of_topic)) => return self.with_serialization(target, of_topic.or(named)),
                 None if self.parameters.is_old => {}
                 None => {
                     let topic = self.cse.notification_topic("NAME", Serialization::Json);
                     let why = format!(
-                        "{attribute}: the path of an MQTT target must be a name, or the topic {topic}"
+                        "{attribute}: the path of an MQTT target must be a name, a topic outside /oneM2M/, or the topic {topic}"
                     );
                     return Err(OneM2mResponse::refusal(Code::NOT_IMPLEMENTED, why));
                 }

@@ -64,8 +64,9 @@ impl Cse {
 
     /// Checks the points of access and the descendants of a CSE, and indexes the new descendants.
     async fn check_routes(&self, cse: &str, registration: &Representation) -> Result<(), OneM2mResponse> {
-        if let Some(why) =
-            extra::texts(registration, "poa").iter().find_map(|url| self.contacts.never_calls(url))
+        if let Some(why) = extra::texts(registration, "poa")
+            .iter()
+            .find_map(|url| self.contacts.never_calls(&mcc::split_credentials(url).0))
         {
             return Err(OneM2mResponse::bad_request(format!("poa: {why}")));
         }

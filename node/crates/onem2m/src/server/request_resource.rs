@@ -42,6 +42,9 @@ impl Call {
             ));
         }
         self.parameters.reject_search("a request resource")?;
+        self.check_selection("m2m:req", |name| {
+            ATTRIBUTES.contains(&name) || ["et", "lbl", "acpi"].contains(&name)
+        })?;
         let state = self.send_about_request(Method::Retrieve, id, Schedule::default()).await;
         if state.status != StatusCode::Ok {
             return Err(self.refusal(state));
@@ -89,7 +92,7 @@ impl Call {
         let mut parameters = json!({ "rvi": head.release.as_deref().unwrap_or("2a") });
         query::add_to(&mut parameters, &head.query, true);
         let selection = parameters.as_object_mut().and_then(|parameters| parameters.remove("pc"));
-        if !head.result_targets.is_empty() {
+        if !head.result_targets.is_empty() || head.has_empty_targets && parameters["rt"].is_object() {
             parameters["rt"]["nu"] = head.result_targets.as_slice().into();
         }
         let mut resource = json!({
@@ -100,6 +103,7 @@ impl Call {
         for (name, value) in [
             ("ty", head.number.map(Json::from)),
             ("gid", head.group_request.as_deref().map(Json::from)),
+            ("vsi", head.vendor.as_deref().map(Json::from)),
             ("oet", start.map(|start| time(start).into())),
         ] {
             value.into_iter().for_each(|value| resource["mi"][name] = value);

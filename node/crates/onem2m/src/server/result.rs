@@ -10,7 +10,7 @@ use super::{
 use banyan_codec::onem2m::verbatim;
 use banyan_model::{
     Body, Path, Refusal, Representation, ResourceType, ResponsePrimitive, StatusCode, Value,
-    internal::Reason,
+    internal::{Reason, access_context::permitted},
     onem2m::{extra, id, monitor, remote, types::number},
     onem2m_request::Purpose,
     value::Struct,
@@ -43,8 +43,11 @@ impl Call {
         let shown = self.dialect().verbatim_representation(view);
         let (path, name, attributes) = shown.ok_or_else(|| OneM2mResponse::from(Refusal::not_found()))?;
         // CSEBase may be a member of a group.
-        let attributes =
+        let mut attributes =
             if path.segments().is_empty() { self.cse.attributes(self.parameters.is_old) } else { attributes };
+        if let Some(names) = permitted(view) {
+            attributes.retain(|name, _| names.contains(name));
+        }
         Ok((path, name, attributes))
     }
 
@@ -154,6 +157,9 @@ impl Call {
         }
         if operation == Operation::Retrieve {
             self.check_conditions(view)?;
+            if !self.parameters.attributes.is_empty() {
+                Box::pin(self.check_selection_of(view)).await?;
+            }
             // The result of a non-blocking request may be built many times.
             if monitor::reports_read(view) && self.parameters.response_type == ResponseType::Blocking {
                 Box::pin(self.report_read(view)).await?;
@@ -167,6 +173,7 @@ impl Call {
         }
         if self.parameters.content == Content::Resource
             && self.parameters.attributes.is_empty()
+            && permitted(view).is_none()
             && let Some((path, content)) = self.dialect().plain_instance(view)
         {
             return Ok(OneM2mResponse::new(code, content).about(path));

@@ -134,7 +134,11 @@ pub(super) fn after(base: Timestamp, text: &str) -> Option<Timestamp> {
 
 /// Parses a timestamp, or milliseconds or a duration after `base`.
 fn parse(name: &str, text: &str, base: Timestamp) -> Result<Timestamp, OneM2mResponse> {
-    let relative = text.parse().ok().map(|millis| Timestamp(base.0.saturating_add(millis)));
+    // A client that computes the milliseconds as a floating-point number sends `1500.0`.
+    let is_digits = |fraction: &str| fraction.bytes().all(|byte| byte.is_ascii_digit());
+    let whole =
+        text.split_once('.').filter(|(_, fraction)| is_digits(fraction)).map_or(text, |(whole, _)| whole);
+    let relative = whole.parse().ok().map(|millis| Timestamp(base.0.saturating_add(millis)));
     let time = relative.or_else(|| parse_time(text)).or_else(|| after(base, text));
     time.map(|time| time.min(Timestamp::LAST)).ok_or_else(|| {
         OneM2mResponse::bad_request(format!(

@@ -9,10 +9,13 @@ use super::{
     parameters::{Content, Operation, Parameters, ResponseType},
     timing,
 };
-use banyan_codec::onem2m::{Element, Serialization, Specializations, check_creatable};
+use banyan_codec::{
+    internal::unvalidated_definition,
+    onem2m::{Element, FLEX_CONTAINER, Serialization, Specializations, check_creatable},
+};
 use banyan_model::{
     Body, Entity, Method, Path, Refusal, Representation, RequestPrimitive, ResourceType, StatusCode, Value,
-    internal::Reason,
+    internal::{Reason, SIZE_HAS_NAMES},
     onem2m::{
         address, copies, extra,
         filter::parse_time,
@@ -81,9 +84,17 @@ impl Call {
         }
         let added = self.added_for(&element).await?;
         let added = added.as_deref().unwrap_or(&NONE_ADDED);
+        let cnd = element
+            .attribute(generic::SPECIALIZATION)
+            .and_then(|json| serde_json::from_str::<String>(json).ok());
+        let unvalidated = cnd.map(|cnd| self.unvalidated(&element, &cnd, added)).transpose()?.flatten();
+        let added = unvalidated.as_ref().unwrap_or(added);
         let name = self.parameters.head.name.as_deref();
         let decode = || self.dialect().create(number, element, name, &self.originator.id, added);
         let mut resource = process_in_turn(self.originator.tenant, self.body.len(), decode).await?;
+        if number == FLEX_CONTAINER {
+            self.complete_flex_container(&mut resource);
+        }
         if number == number::POLLING_CHANNEL && self.originator.id == ADMINISTRATOR && !self.parameters.is_old
         {
             Box::pin(self.authorize(Method::Create, &address, &resource)).await?;
@@ -126,6 +137,31 @@ impl Call {
         Box::pin(self.write(Method::Create, address, resource)).await
     }
 
+    /// Adds what depends on the release of the request and of the cluster to a new flexContainer.
+    fn complete_flex_container(&self, flex: &mut Representation) {
+        if self.parameters.head.supported_release() == "4" {
+            let parents =
+                extra::texts(flex, generic::PARENTS).iter().cloned().chain([number::NODE.to_string()]);
+            flex.set(generic::PARENTS, Value::List(parents.collect()));
+        }
+        if self.cse.has_topics_and_sizes() {
+            flex.set(SIZE_HAS_NAMES, Value::Bool(true));
+        }
+    }
+
+    /// Returns the definition for a flexContainer whose `cnd` is unknown, if `onem2m.accept_unknown_cnd` is set.
+    fn unvalidated(
+        &self,
+        element: &Element<'_>,
+        cnd: &str,
+        added: &Specializations,
+    ) -> Result<Option<Specializations>, Refusal> {
+        let is_unknown = self.cse.accepts_unknown_cnd
+            && element.is_specialization()
+            && element.specializations(added).all(|of| of.specialization() != Some(cnd));
+        is_unknown.then(|| unvalidated_definition(element, cnd)).transpose()
+    }
+
     /// Returns the timestamp for the `dgt` of an instance, if that is a number of milliseconds from now.
     fn relative_generation_time(&self, element: &Element<'_>) -> Option<Box<RawValue>> {
         let sent = element.attribute("dgt").filter(|_| !element.is_specialization())?;
@@ -141,10 +177,13 @@ impl Call {
         let added = self.added_for(&element).await?;
         let added = added.as_deref().unwrap_or(&NONE_ADDED);
         // An UPDATE has no `cnd`, so only its target can select among several definitions of an element.
-        let is_ambiguous = element.is_specialization() && element.specializations(added).nth(1).is_some();
+        let is_ambiguous = element.is_specialization()
+            && (self.cse.accepts_unknown_cnd || element.specializations(added).nth(1).is_some());
         let target = if is_ambiguous { Some(Box::pin(self.locate(&address)).await?.view) } else { None };
         let cnd = target.as_ref().and_then(|target| target.text(generic::SPECIALIZATION));
-        let changes = match self.command_execution(&element)? {
+        let unvalidated = cnd.map(|cnd| self.unvalidated(&element, cnd, added)).transpose()?.flatten();
+        let added = unvalidated.as_ref().unwrap_or(added);
+        let mut changes = match self.command_execution(&element)? {
             Some(execution) => execution,
             None => {
                 process_in_turn(self.originator.tenant, self.body.len(), || {
@@ -153,6 +192,12 @@ impl Call {
                 .await?
             }
         };
+        if changes.get(generic::NAMED).is_some() {
+            Box::pin(self.check_exclusions(&address, &changes)).await?;
+            if changes.long(extra::TYPE) == Some(FLEX_CONTAINER.into()) && self.cse.has_topics_and_sizes() {
+                changes.set(SIZE_HAS_NAMES, Value::Bool(true));
+            }
+        }
         if devices::may_have_actions(&changes)
             && let Some(response) = Box::pin(self.update_device(&address, &changes)).await?
         {
@@ -162,6 +207,32 @@ impl Call {
             Box::pin(self.update_registration(&address, &changes)).await?;
         }
         self.write(Method::Update, address, changes).await
+    }
+
+    /// Rejects an UPDATE that sets an attribute which excludes a stored one. The changes remove the excluded attribute although
+    /// the client has not named it, so that concurrent updates cannot leave both.
+    async fn check_exclusions(
+        &self,
+        address: &Address,
+        changes: &Representation,
+    ) -> Result<(), OneM2mResponse> {
+        let written = &self.parameters.written;
+        let is_excluded =
+            |(name, json): &(&str, &str)| *json == "null" && !written.iter().any(|sent| sent == name);
+        let Some((excluded, _)) = generic::named(changes).find(is_excluded) else { return Ok(()) };
+        let target = self.authorize(Method::Update, address, changes).await?.path;
+        if !address::is_fan_out_point(&target) {
+            let stored =
+                self.view(self.cse.send(&target.into(), self.cse.question(Purpose::Operation)).await)?;
+            if generic::named(&stored).all(|(name, _)| name != excluded) {
+                return Ok(());
+            }
+        }
+        let why = format!(
+            "{}: cannot be set while the resource has {excluded}; set {excluded} to null in the same request",
+            written.join(", ")
+        );
+        Err(OneM2mResponse::bad_request(why))
     }
 
     /// Returns the operator's definitions, if the body may need them.

@@ -22,7 +22,9 @@ impl Definition {
         // The copy of a resource whose parent is not announced is a child of CSEBaseAnnc or of the remoteCSE.
         let roots =
             [number::ANNOUNCED + number::CSE_BASE, number::REMOTE_CSE, number::ANNOUNCED + FLEX_CONTAINER];
-        let roots = roots.into_iter().filter(|_| !is_instance).map(|root| root.to_string());
+        // From release 4 on, a node can have a flexContainer.
+        let node = (self.number == FLEX_CONTAINER).then_some(number::ANNOUNCED + number::NODE);
+        let roots = roots.into_iter().chain(node).filter(|_| !is_instance).map(|root| root.to_string());
         let attributes =
             self.attributes.iter().filter(|attribute| !attribute.rules.is_local).map(|attribute| {
                 // The CSE of the original has enforced the rules, and sends only some of the attributes.

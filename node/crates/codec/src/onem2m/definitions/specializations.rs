@@ -1,12 +1,13 @@
 //! Specializations of flexContainer: the built-in ones of TS-0023 and an operator's own, which use the same CSV format
 //! (docs/onem2m.md).
 
-use super::{AttributeDefinition, Definition, Rules, built_in::TABLES};
+use super::{AttributeDefinition, Definition, FLEX_CONTAINER, Rules, built_in::TABLES};
 use crate::{
     lexical::is_ncname,
+    onem2m::Element,
     text_encoding::{EncodedText, Evidence},
 };
-use banyan_model::{Representation, tables::Mode};
+use banyan_model::{Refusal, Representation, tables::Mode};
 use std::{
     collections::BTreeMap,
     fmt,
@@ -187,6 +188,30 @@ impl Specializations {
         rows.push([key.0.clone(), cnd, children.clone(), name.clone(), value.clone(), mandatory.clone()]);
         Ok(key)
     }
+}
+
+/// Returns a definition that accepts any value for each custom attribute in a body, and any flexContainer as a parent or child.
+///
+/// # Errors
+/// The element, `cnd` or an attribute has a name that no definition can have.
+#[expect(clippy::missing_panics_doc, reason = "the key is that of the added row")]
+pub fn unvalidated_definition(element: &Element<'_>, cnd: &str) -> Result<Specializations, Refusal> {
+    let name = element.name().strip_suffix("Annc").unwrap_or(element.name());
+    let invalid = |why| Refusal::attribute("body", why);
+    let mut all = Specializations::default();
+    let key = all.add_row([name, cnd, "", "", "", ""].map(str::to_owned), None).map_err(invalid)?;
+    let definition = &mut all.0.get_mut(&key).expect("the row has added the definition").definition;
+    definition.parents.push(FLEX_CONTAINER.to_string());
+    definition.children.push(FLEX_CONTAINER.to_string());
+    for name in element.attribute_names() {
+        let is_standard = TABLES.flex_container.has_attribute(&name)
+            || UNIVERSAL.contains(&name.as_str())
+            || [TABLES.link.name.as_str(), "ast"].contains(&name.as_str());
+        if !is_standard {
+            definition.attributes.push(Arc::new(custom_attribute(&name, "any", "").map_err(invalid)?));
+        }
+    }
+    Ok(all)
 }
 
 /// The header of a file.

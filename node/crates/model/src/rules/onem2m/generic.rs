@@ -29,11 +29,13 @@ pub const HAS_INSTANCES: &str = "hasInstances";
 pub const LACKS_CONTENT: &str = "lacksContent";
 /// Marks a subscription whose events carry `ln`, and whose `ln` leaves an incomplete batch in the queue.
 pub const COUNTS_BATCH: &str = "countsBatch";
+/// Marks a flexContainer whose `cs` is the size of the instance that stores its state, so it includes the names of the attributes.
+pub(crate) const SIZE_HAS_NAMES: &str = "sizeHasNames";
 /// The prefix of a named attribute in a filter.
 pub const FILTER_PREFIX: char = '@';
 
 /// The names above that can occur in a request or a record. They need the feature `onem2m-types`.
-pub(super) const NAMES: [&str; 29] = [
+pub(super) const NAMES: [&str; 30] = [
     ELEMENT,
     NAMED,
     SPECIALIZATION,
@@ -43,6 +45,7 @@ pub(super) const NAMES: [&str; 29] = [
     HAS_INSTANCES,
     LACKS_CONTENT,
     COUNTS_BATCH,
+    SIZE_HAS_NAMES,
     copies::REJECTED,
     condition::NAME,
     extra::CUSTODIAN,
@@ -132,6 +135,16 @@ pub fn named_value(attributes: &BTreeMap<&str, &str>) -> Value {
 /// Returns the total size of the named attributes' values, in bytes.
 pub(crate) fn content_size(resource: &Representation) -> usize {
     named(resource).map(|(_, json)| json.len()).sum()
+}
+
+/// Returns the `cs` of a flexContainer. Release 0.4.0 counts only the values, and all replicas must match a filter alike.
+pub(crate) fn state_size(flex: &Representation) -> usize {
+    if !extra::is_set(flex, SIZE_HAS_NAMES) {
+        return content_size(flex);
+    }
+    // Each member of the JSON object has two quotes and a colon, and a comma or the closing brace follows it.
+    let members: usize = named(flex).map(|(name, json)| name.len() + json.len() + 4).sum();
+    1 + members.max(1)
 }
 
 /// Applies the changes of an UPDATE. Named attributes that it does not mention are kept.

@@ -58,7 +58,7 @@ impl ShownResource {
         attributes
             .extend(series::default_tolerance(view).map(|millis| (series::TOLERANCE, Value::Long(millis))));
         if extra::is_set(view, generic::HAS_STATE) {
-            let size = i64::try_from(generic::content_size(view)).unwrap_or(i64::MAX);
+            let size = i64::try_from(generic::state_size(view)).unwrap_or(i64::MAX);
             attributes.push(("cs", Value::Long(size)));
             attributes.push((extra::STATE_TAG, Value::Long(view.long(extra::STATE_TAG).unwrap_or(0))));
         }
