@@ -115,7 +115,6 @@ def rule_cases(_):
             yield Case(f"access {label} {operation}", setup, [step.but(originator=OTHER)])
     rules = policy(granting(63, aca=["lbl", "mni", "rn", "cnf", "con"])).but(release="4")
     partial = {
-        "retrieve": Request("retrieve", CONTAINER),
         "retrieve-listed": Request("retrieve", CONTAINER, query="atrl=rn+mni"),
         "retrieve-unlisted": Request("retrieve", CONTAINER, query="atrl=rn+cni"),
         "update-listed": Request("update", CONTAINER, {"m2m:cnt": {"mni": 6}}),
@@ -124,8 +123,11 @@ def rule_cases(_):
         "create-unlisted": instance(CONTAINER, "a", cr=None),
         "delete": Request("delete", CONTAINER),
     }
+    setup = [OWNER_AE, OTHER_AE, rules, container(AE, "cnt", acpi=[POLICY], mni=5)]
+    # ACME rejects a RETRIEVE without atrl.
+    whole = Request("retrieve", CONTAINER, originator=OTHER, release="5")
+    yield Case("access aca retrieve", setup, [whole], runs_on_acme=False, expected_content={"m2m:cnt": {"rn": "cnt", "mni": 5}})
     for label, step in partial.items():
-        setup = [OWNER_AE, OTHER_AE, rules, container(AE, "cnt", acpi=[POLICY], mni=5)]
         yield Case(f"access aca {label}", setup, [step.but(originator=OTHER, release="5")])
     setup = [OWNER_AE, policy([{"acor": [OTHER], "acop": 63}]), container(AE, "cnt", acpi=[POLICY])]
     yield Case("access creator not-in-policy retrieve", setup, [Request("retrieve", CONTAINER)], True)

@@ -129,6 +129,8 @@ def parent_cases(kinds):
             is_allowed = child.type_name in allowed
             name = f"parent {parent.name if parent else 'cb'} {child.name} {'allowed' if is_allowed else 'wrong'}"
             yield Case(name, with_references(setup, step), [step], not is_allowed)
+    setup = lineage(kinds["nod"], kinds, "parent")
+    yield Case("parent nod cod:binSh release-4", setup, [creation(kinds["cod:binSh"], address_of(setup[-1]), "child").but(release="4")])
     for parent in kinds.values():
         if parent.flex_children and acme_can_create(parent):
             setup = lineage(parent, kinds, "parent")

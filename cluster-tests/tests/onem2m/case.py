@@ -3,6 +3,7 @@
 Strings in a request may contain placeholders, which the client fills in for each server:
 
     <receiver>           the URL of the case's notification inbox
+    <gateway>            the URL of a CSE that stores the copies of announced resources
     <future>             a fixed time about a year from now
     <unique>             a string that no other request contains
     <NAME of ADDRESS>    an attribute of a resource that the case has created, such as <ri of cse-in/ae/cnt>
@@ -28,6 +29,10 @@ class Request:
     query: str = ""
     # These headers replace the usual ones, and the value None omits a header.
     headers: dict = field(default_factory=dict)
+    # The client waits this many seconds before it sends the request.
+    delay: float = 0
+    # If set, Banyan's result is read in pages of this size, and ACME's in one piece, because ACME does not report the next offset.
+    page_size: int | None = None
 
     def but(self, **changes):
         return replace(self, **changes)
@@ -36,6 +41,7 @@ class Request:
         parts = [METHODS[self.operation], f"/{self.to}{'?' if self.query else ''}{self.query}", f"from={self.originator}", f"rvi={self.release}"]
         parts += [f"ty={self.ty}"] if self.ty is not None else []
         parts += [f"{name}={value}" for name, value in self.headers.items()]
+        parts += [f"in pages of {self.page_size}"] if self.page_size else []
         parts += [json.dumps(self.body)] if self.body is not None else []
         return " ".join(parts)
 

@@ -12,7 +12,7 @@ ABSENT = object()
 @dataclass(frozen=True)
 class Difference:
     case: str
-    # What differs: `status`, `setup`, `validation`, `m2m:dbg`, a header, or a path in the content or in the notifications.
+    # What differs: `status`, `setup`, `validation`, `m2m:dbg`, a header, or a path in the content, the notifications or the side effect.
     aspect: str
     acme: str
     banyan: str
@@ -54,12 +54,20 @@ def diagnostic_faults(case, banyan):
                     yield Difference(case.name, "m2m:dbg", f"names {case.culprits[-1]}", text, index)
 
 
+def side_effects(case, banyan):
+    """Reports what a rejected request has changed. The earlier value takes the place of ACME's."""
+    for index, before, after in banyan.side_effects:
+        for found in differing_paths("side-effect", before, after):
+            yield Difference(case.name, *found, index)
+
+
 def deviations_from_tables(case, banyan):
     """Checks that Banyan accepts the first step of a case exactly if it is valid."""
     if banyan.setup_failure:
         yield Difference(case.name, "setup", "none", banyan.setup_failure.status)
         return
     yield from diagnostic_faults(case, banyan)
+    yield from side_effects(case, banyan)
     if banyan.responses[0].is_success == case.is_invalid:
         yield Difference(case.name, "validation", "none", banyan.responses[0].status, 0)
     elif case.expected_content is not None:
@@ -72,7 +80,8 @@ def differences(case, acme, banyan):
         yield Difference(case.name, "setup", *(outcome.setup_failure.status if outcome.setup_failure else "success" for outcome in (acme, banyan)))
         return
     yield from diagnostic_faults(case, banyan)
-    normalizers = [Normalizer(outcome, case.name.endswith("create rn null")) for outcome in (acme, banyan)]
+    yield from side_effects(case, banyan)
+    normalizers = [Normalizer(outcome, case) for outcome in (acme, banyan)]
     for index, pair in enumerate(zip(acme.responses, banyan.responses, strict=False)):
         statuses = [response.status for response in pair]
         if index == 0 and case.is_invalid and pair[1].is_success:

@@ -20,6 +20,8 @@ class DeliberateDifferences:
         for line, entry in self.entries.items():
             if None in entry or not all(entry.values()):
                 raise ValueError(f"differences.csv:{line}: each of the six columns needs a value")
+            if set(entry["banyan"]) & set("*#"):
+                raise ValueError(f"differences.csv:{line}: a wildcard in the column banyan would accept a wrong result; list the values")
         self.patterns = {line: {column: compiled(entry[column]) for column in PATTERN_COLUMNS} for line, entry in self.entries.items()}
         self.used = set()
 

@@ -15,6 +15,7 @@ import behavior_cases
 import condition_cases
 import remote_cases
 import request_cases
+import sequence_cases
 import server_cases
 import servers
 import standard
@@ -23,6 +24,7 @@ from client import Client
 from compare import deviations_from_tables, differences
 from deliberate import DeliberateDifferences
 from receiver import Receiver
+from remote_cse import RemoteCse
 
 # Each generator, with the number of its cases that the short form runs.
 GENERATORS = {
@@ -44,12 +46,15 @@ GENERATORS = {
     remote_cases.remote_cases: 20,
     condition_cases.condition_cases: 20,
     server_cases.server_cases: 5,
+    sequence_cases.reference_cases: 6,
+    sequence_cases.announcement_cases: 8,
+    sequence_cases.pagination_cases: 6,
 }
 
 
 def selected_cases(kinds, options):
     for generate, sample_size in GENERATORS.items():
-        cases = [case for case in generate(kinds) if (options.only or "") in case.name]
+        cases = [case for case in generate(kinds) if any(text in case.name for text in options.only or [""])]
         if not options.all and options.only is None:
             # A hash of the name keeps most of the sample unchanged when cases are added.
             names = sorted((case.name for case in cases), key=lambda name: hashlib.sha256(f"{options.seed} {name}".encode()).digest())
@@ -57,8 +62,8 @@ def selected_cases(kinds, options):
         yield from cases
 
 
-def connect(server, receiver):
-    client = Client(server.port, receiver)
+def connect(server, receiver, remote_cse):
+    client = Client(server.port, receiver, remote_cse, server.name == "Banyan")
 
     def is_ready():
         try:
@@ -121,7 +126,7 @@ def main():
     parser = argparse.ArgumentParser(prog="check")
     parser.add_argument("--all", action="store_true")
     parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument("--only")
+    parser.add_argument("--only", action="append")
     options = parser.parse_args()
     # SIGTERM unwinds the stack like Ctrl-C, which stops the servers.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
@@ -129,7 +134,7 @@ def main():
     with contextlib.ExitStack() as stack:
         receiver = stack.enter_context(Receiver())
         acme, banyan = stack.enter_context(servers.acme()), stack.enter_context(servers.banyan())
-        has_passed = run(options, connect(acme, receiver), connect(banyan, receiver))
+        has_passed = run(options, *(connect(server, receiver, stack.enter_context(RemoteCse())) for server in (acme, banyan)))
         if "panicked" in (log := banyan.log.read_text()):
             print(f"FAILED Banyan panicked:\n{log}")
             has_passed = False
