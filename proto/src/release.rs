@@ -150,6 +150,12 @@ pub enum LaterFeature {
     UnusedTopics,
     /// Runs of trimmed records in the state store, and compressed snapshots.
     CompactRecords,
+    /// References that are bound to their targets: `bound` in the log, and the bindings in a resource's record.
+    BoundReferences,
+    /// The address and the authentication of a oneM2M subscriber, the root of an MQTT space in its partitions, and the
+    /// permitted attributes in a response. Also the size of a flexContainer that includes its attribute names, and
+    /// notification targets that are MQTT topics.
+    AccessContext,
 }
 
 impl LaterFeature {
@@ -169,6 +175,8 @@ impl LaterFeature {
         LaterFeature::SteppedDeletion,
         LaterFeature::UnusedTopics,
         LaterFeature::CompactRecords,
+        LaterFeature::BoundReferences,
+        LaterFeature::AccessContext,
     ];
 
     /// Returns the name under which the feature is stored, sent and shown.
@@ -188,6 +196,8 @@ impl LaterFeature {
             LaterFeature::SteppedDeletion => "stepped-deletion",
             LaterFeature::UnusedTopics => "unused-topics",
             LaterFeature::CompactRecords => "compact-records",
+            LaterFeature::BoundReferences => "bound-references",
+            LaterFeature::AccessContext => "access-context",
         }
     }
 
@@ -207,7 +217,9 @@ impl LaterFeature {
             | LaterFeature::ClockRepair
             | LaterFeature::SteppedDeletion
             | LaterFeature::UnusedTopics
-            | LaterFeature::CompactRecords => "0.5.0",
+            | LaterFeature::CompactRecords
+            | LaterFeature::BoundReferences
+            | LaterFeature::AccessContext => "0.5.0",
         }
     }
 

@@ -375,6 +375,7 @@ impl TryFrom<v1::command::Operation> for Operation {
             Wire::Part(_) => return Err(ConversionError::unknown("operation", "part")),
             // `broker_entry_from_bytes` reads it.
             Wire::Broker(_) => return Err(ConversionError::unknown("operation", "broker")),
+            Wire::Bound(_) => return Err(ConversionError::unknown("operation", "bound")),
             Wire::Deletion(_) => return Err(ConversionError::unknown("operation", "deletion")),
             Wire::Restore(_) => return Err(ConversionError::unknown("operation", "restore")),
             Wire::Registry(_) => return Err(ConversionError::unknown("operation", "registry")),

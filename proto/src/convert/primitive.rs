@@ -256,6 +256,7 @@ pub fn discover_to_wire(entity: &Entity, search: &Search, from: Option<&Cursor>,
         from: from.map(cursor_to_wire),
         limit,
         onem2m: search.filter.as_ref().map(|filter| onem2m::filter_to_wire(filter.parameters())),
+        ..v1::Discover::default()
     }
 }
 

@@ -3467,6 +3467,9 @@ pub struct MqttCreation {
     /// If not 0, a hash that identifies a member of a space. In a stored will, it requires the feature `unused-topics`.
     #[prost(fixed64, tag = "7")]
     pub member: u64,
+    /// True if the application is the partition `<root>-<n>` of a space. Never set in the log.
+    #[prost(bool, tag = "1320")]
+    pub is_partition: bool,
 }
 /// The connection that writes. A subtree rejects writes with a lower number than the client's fence.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3865,7 +3868,7 @@ pub struct Command {
     pub trace: ::prost::bytes::Bytes,
     #[prost(
         oneof = "command::Operation",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 20, 50, 30, 31, 32, 26, 45, 46, 47, 48, 25, 28, 150, 380, 400, 500, 501, 502, 503, 504, 800, 1000, 1100, 1400"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 20, 50, 30, 31, 32, 26, 45, 46, 47, 48, 25, 28, 150, 380, 400, 500, 501, 502, 503, 504, 800, 1000, 1100, 1400, 1320"
     )]
     pub operation: ::core::option::Option<command::Operation>,
 }
@@ -3945,7 +3948,31 @@ pub mod command {
         /// Requires the feature `stepped-deletion`. No other field of the command is set.
         #[prost(message, tag = "1400")]
         Deletion(super::DeletionStep),
+        /// Requires the feature `bound-references`. No other field of the command is set.
+        #[prost(message, tag = "1320")]
+        Bound(super::BoundCommand),
     }
+}
+/// A command that stores references, with the resources that the leader found at their addresses.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BoundCommand {
+    /// An encoded `Command`.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub command: ::prost::bytes::Bytes,
+    #[prost(message, repeated, tag = "2")]
+    pub targets: ::prost::alloc::vec::Vec<ReferenceTarget>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReferenceTarget {
+    #[prost(message, optional, tag = "1")]
+    pub path: ::core::option::Option<Path>,
+    #[prost(sint64, tag = "2")]
+    pub created_ms: i64,
+    #[prost(string, tag = "3")]
+    pub creator: ::prost::alloc::string::String,
+    /// False if the owner of the resource may create it again.
+    #[prost(bool, tag = "4")]
+    pub is_exact: bool,
 }
 /// Continues the pending deletion at a path. The shard's state determines which records are next.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4642,6 +4669,11 @@ pub struct Discover {
     /// Set for a oneM2M search, in which case it replaces `criteria`.
     #[prost(message, optional, tag = "500")]
     pub onem2m: ::core::option::Option<OneM2mFilter>,
+    /// The client's IP address, if it is known, and whether it is authenticated. The conditions of oneM2M rules test both.
+    #[prost(string, tag = "501")]
+    pub source: ::prost::alloc::string::String,
+    #[prost(bool, tag = "502")]
+    pub is_proved: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DiscoveryCursor {

@@ -204,6 +204,8 @@ const MESSAGES: &[(&str, Again)] = &[
     ("RequestId", again::<v1::RequestId>),
     ("Conditions", again::<v1::Conditions>),
     ("Command", again::<v1::Command>),
+    ("BoundCommand", again::<v1::BoundCommand>),
+    ("ReferenceTarget", again::<v1::ReferenceTarget>),
     ("DeletionStep", again::<v1::DeletionStep>),
     ("Part", again::<v1::Part>),
     ("MergeStep", again::<v1::MergeStep>),

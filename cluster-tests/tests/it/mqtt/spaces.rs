@@ -65,6 +65,7 @@ async fn check(settings: &str) -> Vec<String> {
     for application in &applications {
         a_member_has_no_access_over_http(&cluster, application).await;
     }
+    the_root_reads_all_partitions_over_http(&cluster, &applications).await;
     applications
 }
 
@@ -183,6 +184,21 @@ async fn a_login_outside_the_space_has_its_own_topics(cluster: &Cluster) {
     member("plug12", "insider").open(cluster.mqtt(0)).await.publish("tele/plug12/where", "inside").await;
     home.expect_only(&["tele/plug12/where inside"]).await;
     outsider.expect_only(&["tele/outsider/where outside"]).await;
+}
+
+async fn the_root_reads_all_partitions_over_http(cluster: &Cluster, applications: &[String]) {
+    let readings = request(cluster, "home", "GET", "/m2m/readings", "").await;
+    for plug in 0..PLUGS {
+        assert!(readings.text().contains(&format!("/plug{plug}/")), "plug{plug}: {}", readings.text());
+    }
+    for application in applications {
+        let containers = format!("/m2m/applications/{application}/containers");
+        assert_eq!(request(cluster, "home", "GET", &containers, "").await.status, 200, "{containers}");
+    }
+    // The name alone does not make an application a partition.
+    let registration = body::application("home-9", None);
+    assert_eq!(request(cluster, OPERATOR, "POST", "/m2m/applications", &registration).await.status, 201);
+    assert_eq!(request(cluster, "home", "GET", "/m2m/applications/home-9/containers", "").await.status, 404);
 }
 
 async fn a_member_has_no_access_over_http(cluster: &Cluster, application: &str) {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use cluster_tests::cluster::{Cluster, Config};
 use cluster_tests::onem2m::Application;
+use cluster_tests::subscriber::Subscriber;
 use serde_json::json;
 
 use crate::support::{beside, cluster};
@@ -53,6 +54,34 @@ fn an_origin_is_accepted_only_with_matching_credentials() {
             assert_eq!(response.code, code, "{origin}: {}", response.text);
             assert!(!response.text.contains("--open"), "{}", response.text);
         }
+    });
+}
+
+#[test]
+fn a_rule_that_needs_authentication_applies_to_notifications_and_listings() {
+    beside(Duration::from_secs(120), || async {
+        let cluster = cluster(Config { onem2m: true, tokens: true, edges: 1, ..Config::default() }).await;
+        let output =
+            cluster.ctl(&["token", "create", "--for", "Cown", "--label", "own"], 0).await.expect("a token");
+        let token = output.split_whitespace().find(|word| word.starts_with("bny_")).expect("a token");
+        let headers = format!("X-M2M-Origin: Cown\r\nX-M2M-RVI: 3\r\nAuthorization: Bearer {token}\r\n");
+        let mut client = Application::with_headers(&cluster.edges()[0], headers);
+        let receiver = Subscriber::start().await;
+        let rules = json!({ "acr": [{ "acor": ["Cown"], "acop": 63, "acaf": true }] });
+        for (parent, number, resource) in [
+            ("cse-in", 2, json!({ "m2m:ae": { "rn": "a", "api": "Ntest", "rr": false, "srv": ["3"] } })),
+            ("Cown", 1, json!({ "m2m:acp": { "rn": "p", "pv": rules, "pvs": rules } })),
+            ("Cown", 3, json!({ "m2m:cnt": { "rn": "c", "acpi": ["Cown/p"] } })),
+            ("Cown/c", 23, json!({ "m2m:sub": { "nu": [receiver.contact("/n")], "enc": { "net": [3] } } })),
+            ("Cown/c", 4, json!({ "m2m:cin": { "con": "proved" } })),
+        ] {
+            client.create(parent, number, &resource).await.expect("a response").expect(2001);
+        }
+        let listing = client.retrieve("Cown/c?rcn=4").await.expect("a response").expect(2000);
+        assert_eq!(listing["m2m:cnt"]["m2m:cin"][0]["con"], "proved");
+        let notified = receiver
+            .wait("/n", Duration::from_secs(20), |all| all.iter().any(|one| one.body.contains("proved")));
+        assert!(notified.await.is_ok());
     });
 }
 

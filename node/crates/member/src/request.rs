@@ -11,6 +11,7 @@ pub use crate::renamed::request::*;
 mod aggregation;
 mod all_shards;
 mod audit;
+mod bindings;
 mod broker;
 mod call;
 mod channel_requests;
@@ -68,6 +69,7 @@ use banyan_model::{
     aggregation::is_aggregation,
     channel,
     group::{self, VerifiedMembers},
+    internal::access_context,
     path::Slot,
     placement::{NodeId, ShardId},
 };
@@ -342,7 +344,11 @@ impl RequestRouter {
             return Ok(true);
         };
         let deadline = Instant::now() + self.inner.config.rights_timeout;
-        shard.may_read(&Entity(resource.creator), &watched, deadline).await
+        let request = RequestPrimitive {
+            onem2m: access_context::subscriber(&resource.representation).map(Box::new),
+            ..RequestPrimitive::new(Method::Retrieve, watched, Entity(resource.creator))
+        };
+        shard.may_retrieve(request, deadline).await
     }
 
     fn route_to_shard(

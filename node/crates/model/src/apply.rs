@@ -6,6 +6,7 @@
 mod acknowledge;
 mod aggregation;
 mod announcement;
+pub(crate) mod bound;
 mod channel;
 mod collection;
 mod copies;
@@ -131,18 +132,7 @@ pub fn apply_with<V: TreeView>(
     command: &Command,
     journal: &mut Journal,
 ) -> Result<Outcome, V::Error> {
-    if let Some(outcome) = repeated(view, command.id)? {
-        return Ok(outcome);
-    }
-    let mut writer = CommandContext::of_command(view, scl, at, command, journal);
-    let response = match run(&mut writer, &command.entity, &command.operation)? {
-        Ok(response) => response,
-        Err(refusal) => {
-            writer = CommandContext::of_command(view, scl, at, command, journal);
-            refusal.into()
-        }
-    };
-    reply::finish(writer, command.id, response, journal)
+    bound::apply_bound(view, scl, at, (command, &[]), journal)
 }
 
 /// Returns the outcome of a request that was already applied.

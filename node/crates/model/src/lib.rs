@@ -27,11 +27,11 @@ pub use stored::{
 };
 
 mod rules;
-use rules::uplink;
 pub use rules::{
     aggregation, announce, apoc, channel, conditions, deferred, dependent, execute, filter, forwarded, group,
     holds, index, links, onem2m, outbox, partial, repetition, represent, route, saf,
 };
+use rules::{binding, space, uplink};
 
 mod decide;
 pub use decide::{access, admit, command, validate};

@@ -4,6 +4,7 @@
 pub mod aggregation;
 pub mod announce;
 pub mod apoc;
+pub(crate) mod binding;
 pub mod channel;
 pub mod conditions;
 pub mod deferred;
@@ -22,4 +23,5 @@ pub mod repetition;
 pub mod represent;
 pub mod route;
 pub mod saf;
+pub(crate) mod space;
 pub(crate) mod uplink;

@@ -166,6 +166,11 @@ impl ClientTopics {
         self.member
     }
 
+    /// Returns true if the entity of a destination is a partition of the client's space.
+    pub(crate) fn is_partition(&self, entity: &Entity) -> bool {
+        matches!(self.namespace.scope, Scope::Space(_)) && *entity != self.namespace.owner
+    }
+
     /// Returns the container of the client's session.
     pub fn session(&self) -> &Path {
         &self.session

@@ -121,7 +121,8 @@ impl Source for ShardSource {
     }
 
     async fn may_notify(&self, subscription: &Path) -> Result<bool, SourceError> {
-        self.router.may_notify(subscription).await.map_err(failed)
+        Ok(self.router.may_notify(subscription).await.map_err(failed)?
+            && !self.router.is_contact_replaced(&self.handle, subscription).await.map_err(failed)?)
     }
 
     async fn subscriber_access(&self, subscriber: &str) -> Result<SubscriberAccess, SourceError> {

@@ -213,11 +213,16 @@ pub(super) async fn discover_in(
     deadline: Instant,
 ) -> Result<What, ShardError> {
     let limit = DISCOVERED_MAX.min(question.limit as usize);
+    let client = banyan_model::onem2m::policy::Circumstances {
+        source: question.source.parse().ok(),
+        is_proved: question.is_proved,
+        ..Default::default()
+    };
     let (entity, search, from) = match convert::discover(question) {
         Ok(question) => question,
         Err(error) => return Ok(What::Refused(error.to_string())),
     };
-    let (uris, next) = shard.discover(&entity, &search, from, limit, deadline).await?;
+    let (uris, next) = shard.discover_for((&entity, client), &search, from, limit, deadline).await?;
     Ok(What::Discovered(convert::discovered_to_wire(uris, next.as_ref())))
 }
 

@@ -75,6 +75,10 @@ impl RequestRouter {
             Ok(missing) => missing,
             Err(error) => return answer(responsible.encode(Err(error))),
         };
+        let needs_mark = match shard.is_unmarked_partition(&subtree, &batch) {
+            Ok(needs_mark) => needs_mark,
+            Err(error) => return answer(responsible.encode(Err(error))),
+        };
         let is_in_use = shard.group().uses_later(LaterFeature::MqttBroker);
         let is_enabled = || {
             let view = self.inner.views.borrow();
@@ -86,7 +90,7 @@ impl RequestRouter {
         }
         let Some(ticket) = self.register(subtree.slot(), deadline, Kind::Write, answer) else { return };
         let mut routed = RoutedBatch { subtree, batch, id, shard, responsible, deadline };
-        if missing.is_empty() && is_in_use {
+        if missing.is_empty() && is_in_use && !needs_mark {
             return routed.write(ticket);
         }
         let router = self.clone();
@@ -94,6 +98,13 @@ impl RequestRouter {
             let mut created = Vec::new();
             let outcome = router.create_containers(&mut routed, missing, &mut created).await;
             routed.mark_removable(created);
+            let mark = banyan_model::internal::partition_mark(routed.subtree.clone());
+            if needs_mark
+                && outcome.is_ok()
+                && let Err(error) = routed.shard.operate(mark).await
+            {
+                return ticket.answer(responsible.encode(Err(error)));
+            }
             match outcome {
                 Err(what) => ticket.answer(what),
                 Ok(()) if is_in_use => routed.write(ticket),

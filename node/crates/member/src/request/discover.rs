@@ -51,7 +51,7 @@ impl RequestRouter {
                 error => error.response(),
             });
         }
-        match self.of_all(|shards| self.discover(entity, &search, shards, addresses_max, deadline)).await {
+        match self.of_all(|shards| self.discover(request, &search, shards, addresses_max, deadline)).await {
             Ok(mut addresses) => {
                 let truncated = addresses.len() > addresses_max;
                 addresses.sort_unstable();
@@ -100,7 +100,7 @@ impl RequestRouter {
     /// Executes a search with a oneM2M filter. The matches keep their order so that a client can page through them.
     pub(super) async fn searched(
         &self,
-        entity: &Entity,
+        request: &RequestPrimitive,
         search: &Search,
         deadline: Instant,
     ) -> ResponsePrimitive {
@@ -113,7 +113,7 @@ impl RequestRouter {
         }
         let wanted = wanted.unwrap_or(usize::MAX).min(self.inner.config.discovered_max);
         let most = skipped + wanted;
-        match self.of_all(|shards| self.discover(entity, search, shards, most, deadline)).await {
+        match self.of_all(|shards| self.discover(request, search, shards, most, deadline)).await {
             Ok(matches) => {
                 let truncated = matches.len() > most;
                 query::discovered(matches.into_iter().skip(skipped).take(wanted).collect(), truncated)
@@ -148,7 +148,7 @@ impl RequestRouter {
     /// original resource appears once, even if it has several announcements.
     async fn discover(
         &self,
-        entity: &Entity,
+        request: &RequestPrimitive,
         search: &Search,
         shards: Vec<Extent>,
         addresses_max: usize,
@@ -167,7 +167,15 @@ impl RequestRouter {
             }
             let share = (PAGE / nodes.clamp(1, places.len())).max(PAGE_MIN).min(addresses_max + 1);
             let share = u32::try_from(share).unwrap_or(u32::MAX);
-            let question = Kind::Discover(convert::discover_to_wire(entity, search, None, share));
+            let onem2m = request.onem2m.as_deref();
+            let question = Kind::Discover(v1::Discover {
+                source: onem2m
+                    .and_then(|own| own.source)
+                    .map(|source| source.to_string())
+                    .unwrap_or_default(),
+                is_proved: onem2m.is_some_and(|own| own.is_proved),
+                ..convert::discover_to_wire(&request.requesting_entity, search, None, share)
+            });
             for (shard, answer) in self.ask_shards(&question, places, deadline).await? {
                 let position = searches.binary_search_by_key(&shard.last, |search| search.shard.last);
                 let (Ok(position), What::Discovered(page)) = (position, answer) else {

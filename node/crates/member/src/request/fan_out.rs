@@ -19,15 +19,27 @@ use super::{
 use crate::subtree::ShardHandle;
 use banyan_codec::{Format, encode_body, entity_tag, error_info, status_name};
 use banyan_model::{
-    Body, Method, Path, Refusal, Representation, RequestId, RequestPrimitive, ResponsePrimitive, StatusCode,
-    Value, admit::Target, group, internal::Reason, onem2m::remote, primitive::NotifyMedia, tables::Mode,
+    Body, Method, Path, Refusal, Representation, RequestId, RequestPrimitive, ResponsePrimitive, Scl,
+    StatusCode, Value,
+    admit::Target,
+    group,
+    internal::{
+        Reason,
+        binding::{self, Binding},
+    },
+    onem2m::remote,
+    primitive::NotifyMedia,
+    tables::Mode,
     value::Struct,
 };
 use banyan_net::tenant;
 use banyan_proto::{convert, v1::answer::What};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
-use std::time::{Duration, Instant};
+use std::{
+    collections::HashMap,
+    time::{Duration, Instant},
+};
 
 /// Name of the aggregated response.
 const RESPONSES: &str = "MembersContentResponses";
@@ -39,9 +51,11 @@ const IDENTIFIER_MAX: usize = 128;
 /// A fan-out in progress.
 struct FanOut<'a> {
     router: &'a RequestRouter,
+    scl: &'a Scl,
     tenant: &'a str,
     group: &'a Path,
     members: &'a [String],
+    bindings: HashMap<&'a str, Binding>,
     part: MemberRequest<'a>,
     aggregation: Aggregation,
     id: RequestId,
@@ -136,9 +150,11 @@ impl RequestRouter {
         let deletes = request.method == Method::Delete && suffix.is_empty() && !has_names;
         let fan_out = FanOut {
             router: self,
+            scl: shard.scl(),
             tenant: tenant(shard.scl(), &request.requesting_entity),
             group,
             members: group::members(representation),
+            bindings: binding::bindings(representation).collect(),
             part: MemberRequest::new(request, suffix),
             aggregation,
             id,
@@ -215,6 +231,13 @@ impl FanOut<'_> {
             let claim = SlotClaim::of_tenant(self.tenant, &uri);
             let permit =
                 if expands { None } else { Some(self.router.inner.fan_out_permits.acquire(claim).await) };
+            if let Some(binding) = self.bindings.get(member) {
+                match self.router.is_replaced(self.scl, (member, binding), self.deadline).await {
+                    Ok(false) => {}
+                    Ok(true) => return Refusal::not_found().into(),
+                    Err(response) => return response,
+                }
+            }
             let id = group::part_id(self.id, self.group, member);
             let mut request = self.part.request.clone();
             self.aggregation.for_member(&mut request, &self.router.reach(&uri));

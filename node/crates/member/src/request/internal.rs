@@ -83,8 +83,11 @@ impl RequestRouter {
         match question.kind {
             Some(internal::Kind::AccessRight(path)) => {
                 let path = Path::from(path);
+                let feature = banyan_proto::release::LaterFeature::BoundReferences;
+                let view = self.inner.views.borrow().clone();
+                let has_creator = view.is_some_and(|view| feature.is_in(&view.state.features));
                 answer(self.ask_replica(Some(&path.subtree()), claimed, |shard| {
-                    shard.resource(&path).map(|resource| response_of(&represent(resource)))
+                    shard.resource(&path).map(|resource| response_of(&represent(resource, has_creator)))
                 }));
             }
             Some(
@@ -374,10 +377,15 @@ pub(super) fn routed(route: Option<(Route, Vec<String>)>) -> v1::Routed {
     routed
 }
 
-fn represent(resource: Option<banyan_model::record::Resource>) -> ResponsePrimitive {
+/// A node of release 0.4.0 cannot decode the creator.
+fn represent(resource: Option<banyan_model::record::Resource>, has_creator: bool) -> ResponsePrimitive {
     match resource {
         Some(resource) => ResponsePrimitive {
-            body: Body::Representation(resource.representation),
+            body: Body::Representation(if has_creator {
+                banyan_model::internal::binding::with_creator(resource)
+            } else {
+                resource.representation
+            }),
             ..ResponsePrimitive::status(StatusCode::Ok)
         },
         None => ResponsePrimitive::status(StatusCode::NotFound),

@@ -13,7 +13,7 @@ use banyan_model::{
     StatusCode, Value,
     admit::{Admission, Target},
     group::{self, Consistency, MemberCheck},
-    internal::Reason,
+    internal::{Reason, binding::with_creator},
     record::Resource,
 };
 use banyan_proto::convert;
@@ -213,7 +213,7 @@ impl RequestRouter {
         until: Instant,
     ) -> Result<Option<Representation>, ResponsePrimitive> {
         if let Some(Ok(resource)) = self.inner.shards.owner(path).map(|shard| shard.resource(path)) {
-            return Ok(resource.map(|resource| resource.representation));
+            return Ok(resource.map(with_creator));
         }
         let response = self.inner.client.access_right(path, until.into()).await;
         response.map_err(|error| error.response())

@@ -36,7 +36,12 @@ impl RequestRouter {
         if routed.request.purpose() == Some(Purpose::Name) {
             return self.answer_name(routed);
         }
-        if routed.request.method == Method::Create && routed.request.target.root_collection().is_some() {
+        // A location query with the method CREATE only checks the permission.
+        let is_probe = routed.request.purpose() == Some(Purpose::Location);
+        if routed.request.method == Method::Create
+            && routed.request.target.root_collection().is_some()
+            && !is_probe
+        {
             return self.create_named(routed);
         }
         let outcome = routed.shard.resolve(&mut routed.request).and_then(|resolution| match resolution {
@@ -123,7 +128,7 @@ impl RequestRouter {
         let response = match Filter::new(parameters) {
             Ok(filter) => {
                 let search = Search::by_filter(request.target.clone(), filter);
-                self.searched(&request.requesting_entity, &search, deadline).await
+                self.searched(request, &search, deadline).await
             }
             Err(refusal) => refusal.into(),
         };

@@ -17,7 +17,10 @@ use banyan_client::{Client, RequestError};
 use banyan_metrics::counters;
 use banyan_model::{
     Body, Entity, Method, Path, Representation, RequestPrimitive, StatusCode, Uri, Value, announce,
-    entity::normal, internal::qualify_holders, links, value::NamedReference,
+    entity::normal,
+    internal::{binding::with_creator, qualify_holders},
+    links,
+    value::NamedReference,
 };
 use banyan_proto::release::Feature;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -257,7 +260,7 @@ async fn resource(
 ) -> Result<Option<Representation>, RequestError> {
     let here = shards.upgrade().and_then(|shards| shards.owner(path));
     if let Some(Ok(resource)) = here.map(|shard| shard.resource(path)) {
-        return Ok(resource.map(|resource| resource.representation));
+        return Ok(resource.map(with_creator));
     }
     client.access_right(path, deadline.into()).await
 }

@@ -22,6 +22,7 @@ mod fleet;
 mod known_readers;
 mod reading_names;
 mod readings;
+mod references;
 mod scl_removal;
 mod time_repair;
 

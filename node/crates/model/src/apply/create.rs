@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     Body, Entity, Path, Refusal, Representation, ResourceType, StatusCode, SubtreeRoot, TreeView, Value,
-    admit,
+    admit, binding,
     holds::{self, Place},
     onem2m::{event::EventKind, extra, view},
     primitive::NotifyMedia,
@@ -86,6 +86,7 @@ pub(super) fn create<V: TreeView>(
     set_time(&mut resource.representation, "creationTime", writer.at);
     set_time(&mut resource.representation, "lastModifiedTime", writer.at);
     update::count_members(&mut resource.representation, None);
+    writer.bind(&mut resource.representation);
     writer.reschedule_expiry(path, None, resource.representation.datetime("expirationTime"));
     writer.put_resource(resource.clone())?;
     put_children(writer, &resource, path, resource_type)?;
@@ -161,6 +162,8 @@ fn put_children<V: TreeView>(
                 let rights = extra::of(&resource.representation)
                     .filter(|(name, _)| [extra::POLICIES, extra::OWNER, extra::CUSTODIAN].contains(name));
                 representation.attributes.extend(rights.cloned());
+                binding::inherit(&mut representation, &resource.representation);
+                writer.bind(&mut representation);
             }
             set_time(&mut representation, "creationTime", writer.at);
             set_time(&mut representation, "lastModifiedTime", writer.at);

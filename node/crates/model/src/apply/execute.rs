@@ -20,7 +20,13 @@ pub(super) fn execute<V: TreeView>(
 ) -> Answer<V> {
     match execution {
         Execution::Command { path, representation } => {
-            let response = create::create(writer, entity, path, representation, NotifyMedia::default())?;
+            // The execInstance has the accessRightID of its mgmtCmd.
+            let mut instance = representation.clone();
+            let command = path.parent().and_then(|collection| collection.parent()).unwrap_or_default();
+            if let Some(command) = writer.tree().resource(&command)? {
+                crate::binding::inherit(&mut instance, &command.representation);
+            }
+            let response = create::create(writer, entity, path, &instance, NotifyMedia::default())?;
             // The command has only started; an issuer that wants the result subscribes to the execInstance.
             Ok(response.map(|response| ResponsePrimitive { status: StatusCode::Accepted, ..response }))
         }

@@ -49,6 +49,7 @@ pub(super) fn patch<V: TreeView>(
     let targets: Vec<&str> = onem2m::event::targets(&after.representation, extra::TARGETS).collect();
     event::drop_queues(writer, &before, &targets)?;
     if changes.get(extra::POLICIES).or(changes.get(extra::CUSTODIAN)).is_some() {
+        writer.bind(&mut after.representation);
         govern_collections(writer, &before, &after.representation)?;
     }
     let named = changes.attributes.iter().map(|(name, _)| *name);
@@ -119,7 +120,7 @@ fn govern_collections<V: TreeView>(
     governed: &Representation,
 ) -> Result<(), V::Error> {
     let mut rights = Representation::new(governed.resource_type);
-    for name in ["accessRightID", extra::POLICIES, extra::CUSTODIAN] {
+    for name in ["accessRightID", extra::POLICIES, extra::CUSTODIAN, extra::BINDINGS] {
         rights.set(name, governed.get(name).cloned().unwrap_or(Value::Empty));
     }
     for before in writer.tree().children(&resource.path)? {

@@ -2,9 +2,10 @@
 
 use super::writer::CommandContext;
 use crate::{
-    Path, Timestamp, TreeView, Value, admit,
+    Path, Timestamp, TreeView, Value, binding,
     deletion::{self, DeletedTree},
     key::Key,
+    onem2m::extra,
     record::{InstancesState, Resource},
     tombstone::Tombstone,
     tree::Tree,
@@ -49,8 +50,13 @@ fn build<V: TreeView>(
     let path = &resource.path;
     let mut container = resource.clone();
     container.representation.set("searchStrings", Value::List(tree.inherited_search_strings(path)?));
-    if let Some(uri) = admit::governing_of(tree, path, resource)?.access_right_uri() {
+    if tree.inherits_device_right(resource)
+        && let Some(Resource { representation: device, .. }) = tree.managed_device_above(path)?
+        && let Some(uri) = device.text("accessRightID")
+        && extra::references(&device, extra::POLICIES).len() <= 1
+    {
         container.representation.set("accessRightID", Value::Text(uri.to_owned()));
+        binding::inherit(&mut container.representation, &device);
     }
     let mut arrivals = state.creation_time..Timestamp(state.last_modified_time.0 + 1);
     if let Some(earlier) = earlier {

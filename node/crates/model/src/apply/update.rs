@@ -208,6 +208,7 @@ pub(super) fn write_named<V: TreeView>(
 ) -> Result<(), V::Error> {
     let path = &before.path;
     writer.touch(after);
+    writer.bind(&mut after.representation);
     let expiration = |resource: &Resource| resource.representation.datetime("expirationTime");
     writer.reschedule_expiry(path, expiration(before), expiration(after));
     writer.put_resource(after.clone())?;
@@ -221,7 +222,7 @@ pub(super) fn write_named<V: TreeView>(
     announcement::handle_change(writer, Some(before), after)?;
     copies::written(writer, Some(before), after, named)?;
     let is_changed = |name: &str| before.representation.get(name) != after.representation.get(name);
-    if is_changed("accessRightID") || is_changed(extra::POLICIES) {
+    if is_changed("accessRightID") || is_changed(extra::POLICIES) || is_changed(extra::BINDINGS) {
         subscription::reindex_subscriptions(writer, path)?;
     }
     subscription::notify(writer, path, ResourceChange::Changed)?;

@@ -3,7 +3,9 @@
 use super::{Change, Effect, Journal, staged::WriteSet};
 use crate::{
     Command, Entity, Path, Refusal, Representation, ResponsePrimitive, Scl, StatusCode, Timestamp, Trace,
-    TreeView, Value, index,
+    TreeView, Value,
+    binding::{self, BoundTarget},
+    index,
     key::Key,
     late,
     onem2m::{extra, id, series},
@@ -28,6 +30,8 @@ pub(super) struct CommandContext<'a, V> {
     pub(super) trace: Option<Trace>,
     /// See [`Operation::NamingMembers`](crate::Operation::NamingMembers).
     pub(super) names_members: bool,
+    /// The targets of the references that the command stores.
+    pub(super) targets: &'a [BoundTarget],
     pub(super) staged: WriteSet<'a, V>,
     /// The command's part of the journal.
     pub(super) journal: Journal,
@@ -98,6 +102,7 @@ impl<'a, V: TreeView> CommandContext<'a, V> {
             hops: 0,
             trace: None,
             names_members: false,
+            targets: &[],
             staged: WriteSet::new(view),
             journal: journal.next_part(),
             copied_bytes: 0,
@@ -119,6 +124,11 @@ impl<'a, V: TreeView> CommandContext<'a, V> {
             trace: command.trace,
             ..CommandContext::new(view, scl, at, journal)
         }
+    }
+
+    /// Updates the bindings of a resource whose references may have changed.
+    pub(super) fn bind(&self, resource: &mut Representation) {
+        binding::refresh(self.scl, resource, self.targets, self.entity);
     }
 
     /// Returns the tree including the staged changes.

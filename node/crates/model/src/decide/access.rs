@@ -4,7 +4,7 @@
 pub use crate::renamed::access::*;
 
 use crate::{
-    Entity, Path, Refusal, Representation, ResourceType, Scl, StatusCode, Uri, Value, announce,
+    Entity, Path, Refusal, Representation, ResourceType, Scl, StatusCode, Uri, Value, announce, binding,
     entity::{canonical, normal},
     group,
     onem2m::{
@@ -18,7 +18,9 @@ use crate::{
 };
 use std::{collections::BTreeSet, convert::Infallible, sync::Arc};
 
+pub(crate) mod bound;
 mod explain;
+pub(crate) mod permitted;
 pub(crate) mod remote;
 mod rules;
 
@@ -60,14 +62,15 @@ impl Flag {
 pub enum GoverningRight {
     /// The permissions of the accessRight at this URI; if it cannot be retrieved, the default right.
     AccessRight {
-        /// As stored in accessRightID.
+        /// As stored in accessRightID, possibly followed by the reference's binding. [`GoverningRight::access_right_uri`]
+        /// returns only the address.
         uri: String,
         /// Applies if that accessRight is not found.
         otherwise: DefaultRight,
     },
     /// The oneM2M policies of a resource; access is granted if any of them grants it. They are looked up like holders.
     Policies {
-        /// The addresses of the policies.
+        /// The addresses of the policies, each possibly followed by its binding.
         uris: Vec<String>,
         /// The permission list that is evaluated in each policy.
         privileges: Privileges,
@@ -128,10 +131,8 @@ impl GoverningRight {
     #[must_use]
     pub fn with_collection(self, representation: Option<&Representation>) -> GoverningRight {
         let GoverningRight::RootCollection { otherwise, .. } = self else { return self };
-        match representation.and_then(|collection| collection.text("accessRightID")) {
-            Some(uri) => {
-                GoverningRight::AccessRight { uri: uri.to_owned(), otherwise: DefaultRight::nobody() }
-            }
+        match representation.and_then(|own| Some(binding::attach(own, own.text("accessRightID")?))) {
+            Some(uri) => GoverningRight::AccessRight { uri, otherwise: DefaultRight::nobody() },
             None => *otherwise,
         }
     }
@@ -160,7 +161,7 @@ impl GoverningRight {
     /// Returns the URI of the accessRight that must be looked up before `decide`.
     pub fn access_right_uri(&self) -> Option<&str> {
         match self {
-            GoverningRight::AccessRight { uri, .. } => Some(uri),
+            GoverningRight::AccessRight { uri, .. } => Some(binding::address(uri)),
             GoverningRight::Creator { otherwise, .. } => otherwise.access_right_uri(),
             _ => None,
         }
@@ -288,6 +289,7 @@ pub fn judge_attributes<'a, E>(
         find,
         lookups_left: HOLDERS_MAX,
         uncovered: attributes,
+        permitted: BTreeSet::new(),
     };
     let decision = check.decide(governing, resolved, flag)?;
     // oneM2M requires CREATE and RETRIEVE for a new subscription (TS-0004 7.4.8.2.1). ETSI M2M requires only READ.
@@ -390,6 +392,8 @@ struct RightsCheck<'a, E> {
     lookups_left: usize,
     /// The attributes of the request that no rule with `aca` has allowed yet.
     uncovered: Vec<&'a str>,
+    /// The attributes of the rules with `aca` that have applied so far.
+    permitted: BTreeSet<String>,
 }
 
 impl<E> RightsCheck<'_, E> {
@@ -409,10 +413,12 @@ impl<E> RightsCheck<'_, E> {
                 self.by_policies(uris, (*privileges, otherwise), flag)
             }
             // Anything that is not an accessRight counts as not found.
-            GoverningRight::AccessRight { otherwise, .. } => match resolved.filter(|right| is_right(right)) {
-                Some(access_right) => self.by_right(access_right, Privileges::OverOthers, flag),
-                None => self.by_default(otherwise),
-            },
+            GoverningRight::AccessRight { uri, otherwise } => {
+                match resolved.filter(|right| is_right(right) && binding::means(self.scl, uri, right)) {
+                    Some(access_right) => self.by_right(access_right, Privileges::OverOthers, flag),
+                    None => self.by_default(otherwise),
+                }
+            }
             GoverningRight::Creator { creator, otherwise } => {
                 if canonical_entity(self.scl, &creator.0) == self.entity {
                     return Ok(Decision::granted(DecisionReason::Creator));
@@ -427,8 +433,13 @@ impl<E> RightsCheck<'_, E> {
 
     /// Checks every permission, because one without the flag must not hide a later one that has it. Permissions that
     /// need lookups are checked last, starting with those that would grant the flag.
-    fn by_permissions<'r>(&mut self, permissions: Option<&'r Value>, flag: Flag) -> Result<Decision<'r>, E> {
-        let Some(Value::Struct(permissions)) = permissions else {
+    fn by_permissions<'r>(
+        &mut self,
+        access_right: &'r Representation,
+        list: &str,
+        flag: Flag,
+    ) -> Result<Decision<'r>, E> {
+        let Some(Value::Struct(permissions)) = access_right.get(list) else {
             return Ok(Decision::hidden(DecisionReason::NoHolder));
         };
         let mut denial_reason = None;
@@ -461,7 +472,7 @@ impl<E> RightsCheck<'_, E> {
                 break;
             }
             for holder in holder_refs(permission) {
-                if self.holder_includes(holder)? {
+                if self.holder_includes(access_right, holder)? {
                     let because = DecisionReason::Permission(permission, Holder::Ref(holder));
                     if gives {
                         return Ok(Decision::granted(because));
@@ -540,19 +551,24 @@ impl<E> RightsCheck<'_, E> {
 
     /// Returns true if a holderRef names a group that has the entity as a member, or the entity's SCL by another of its
     /// names. Groups within groups are not followed.
-    fn holder_includes(&mut self, holder: &str) -> Result<bool, E> {
+    fn holder_includes(&mut self, access_right: &Representation, holder: &str) -> Result<bool, E> {
         match collection_of(holder) {
             Some("groups") => {
                 let resource = self.look_up(holder)?;
                 let group = resource.filter(|resource| resource.resource_type == ResourceType::Group);
                 let Some(group) = group else { return Ok(false) };
+                if binding::find(access_right, holder)
+                    .is_some_and(|own| !own.accepts(self.scl, holder, &group))
+                {
+                    return Ok(false);
+                }
                 let is_remote = self.is_remote(holder)?;
                 // In a group of another SCL, a path is relative to that SCL.
                 let origin = Uri::parse(holder).filter(|_| is_remote).map_or("", |uri| uri.origin);
                 for member in group::members(&group) {
                     let origin = if member.starts_with('/') { origin } else { "" };
                     if self.resolve(reference(self.scl, &[origin, member].concat()))? == self.entity {
-                        return Ok(true);
+                        return self.is_still_member(&group, member);
                     }
                 }
                 Ok(false)

@@ -9,7 +9,7 @@ use crate::{
     access::{DefaultRight, Flag, GoverningRight, Privileges},
     aggregation,
     apoc::{self, MatchDepth},
-    channel,
+    binding, channel,
     entity::normal,
     execute::is_executable,
     group::MEMBERS_CONTENT,
@@ -20,6 +20,7 @@ use crate::{
     readings::READINGS,
     record::{self, InstancesState, Resource},
     remote_entity::{is_ambiguous, normalized_entity},
+    space,
     tables::{MethodSupport, TypeDef},
     tree::Tree,
 };
@@ -134,7 +135,7 @@ pub fn by_apoc<V: TreeView>(
     };
     let governing = match opened.access_right {
         Some(uri) => GoverningRight::AccessRight {
-            uri,
+            uri: binding::attach(&resource.representation, &uri),
             otherwise: default_right(&tree, application, &resource.representation)?,
         },
         None => governing(&tree, application)?,
@@ -260,6 +261,7 @@ fn admission<V: TreeView>(
         };
         let governing =
             GoverningRight::Policies { uris: uris.to_vec(), privileges: Privileges::OverItself, otherwise };
+        let governing = bound(governing, &resource.representation);
         return Ok(Admission { target, governing, flag });
     }
     let governing = if request.method == Method::Create && path.root_collection().is_some() {
@@ -326,6 +328,20 @@ fn named_right(
     }
 }
 
+/// Adds their bindings to the references that a governing right has from this resource.
+fn bound(mut governing: GoverningRight, resource: &Representation) -> GoverningRight {
+    let uris = match &mut governing {
+        _ if resource.get(extra::BINDINGS).is_none() => &mut [],
+        GoverningRight::AccessRight { uri, .. } => std::slice::from_mut(uri),
+        GoverningRight::Policies { uris, .. } => uris.as_mut_slice(),
+        _ => &mut [],
+    };
+    for uri in uris {
+        *uri = binding::attach(resource, uri);
+    }
+    governing
+}
+
 /// Returns the type stored at a path: a resource, a collection or contentInstances.
 pub fn stored_type<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Option<ResourceType>, V::Error> {
     if instances_at(tree, path)?.is_some() {
@@ -348,8 +364,14 @@ enum Inheritance<'a> {
     /// to its own resources.
     UnlessOwner(&'a Entity),
     /// Never inherits. Used for the index of subscriptions by accessRight, which `apply` writes and which must be the
-    /// same in every release.
+    /// same in every release. For the same reason, references have no bindings.
     Never,
+}
+
+impl Inheritance<'_> {
+    fn bound(self, governing: GoverningRight, resource: &Representation) -> GoverningRight {
+        if matches!(self, Inheritance::Never) { governing } else { bound(governing, resource) }
+    }
 }
 
 fn governing_with<V: TreeView>(
@@ -396,7 +418,9 @@ fn governing_of_with<V: TreeView>(
             Ok(if uris.is_empty() {
                 GoverningRight::Default(otherwise)
             } else {
-                GoverningRight::Policies { uris, privileges: Privileges::OverOthers, otherwise }
+                let governing =
+                    GoverningRight::Policies { uris, privileges: Privileges::OverOthers, otherwise };
+                inheritance.bound(governing, &resource.representation)
             })
         }
         (ResourceType::Subscription, Some(collection)) => Ok(GoverningRight::Creator {
@@ -404,7 +428,13 @@ fn governing_of_with<V: TreeView>(
             otherwise: Box::new(governing_with(tree, &collection, inheritance)?),
         }),
         _ => {
-            let otherwise = default_right(tree, path, &resource.representation)?;
+            let mut otherwise = default_right(tree, path, &resource.representation)?;
+            otherwise.owners.extend(match inheritance {
+                _ if resource.representation.get(extra::CUSTODIAN).is_some() => None,
+                Inheritance::Always => space::root(tree, path, None)?,
+                Inheritance::UnlessOwner(entity) => space::root(tree, path, Some(entity))?,
+                Inheritance::Never => None,
+            });
             let inherits = tree.inherits_device_right(resource)
                 && match inheritance {
                     Inheritance::Always => true,
@@ -415,7 +445,8 @@ fn governing_of_with<V: TreeView>(
                 };
             let device = if inherits { tree.managed_device_above(path)? } else { None };
             let named_by = &device.as_ref().unwrap_or(resource).representation;
-            Ok(named_right(named_by, ("accessRightID", extra::POLICIES), otherwise))
+            Ok(inheritance
+                .bound(named_right(named_by, ("accessRightID", extra::POLICIES), otherwise), named_by))
         }
     }
 }
@@ -439,7 +470,7 @@ fn members_content<V: TreeView>(tree: &Tree<'_, V>, group: &Path) -> Result<Gove
     let own = tree.resource(group)?.map(|group| group.representation);
     let names = ("membersContentAccessRightID", extra::MEMBER_POLICIES);
     match own.filter(|own| own.get(names.0).is_some()) {
-        Some(own) => Ok(named_right(&own, names, default_right(tree, group, &own)?)),
+        Some(own) => Ok(bound(named_right(&own, names, default_right(tree, group, &own)?), &own)),
         None => governing(tree, group),
     }
 }

@@ -101,5 +101,6 @@ fn open<V: TreeView>(tree: &Tree<'_, V>, path: Path) -> Result<Option<OpenComman
     let Some(command) = tree.resource(&command)? else { return Ok(None) };
     let cmd_type = command.representation.text("cmdType").unwrap_or_default().to_owned();
     let etag = represent::etag(&instance);
-    Ok(Some(OpenCommand { path, cmd_type, representation: instance.representation, etag }))
+    let representation = crate::onem2m::extra::for_edges(instance.representation);
+    Ok(Some(OpenCommand { path, cmd_type, representation, etag }))
 }

@@ -7,6 +7,7 @@
 pub mod address;
 pub mod claim;
 pub mod condition;
+pub(crate) mod context;
 pub mod copies;
 pub mod device;
 pub mod event;

@@ -3,8 +3,11 @@
 
 use super::scl_removal::SclRemoval;
 use crate::subtree::handle::Inner;
-use banyan_model::{Command, Method, Operation, Path, RequestId, RequestPrimitive, SubtreeRoot};
-use banyan_proto::{convert, release::LaterFeature, v1};
+use banyan_model::{
+    Command, Method, Operation, Path, RequestId, RequestPrimitive, SubtreeRoot,
+    internal::binding::BoundTarget,
+};
+use banyan_proto::{convert, internal::binding::with_targets, release::LaterFeature, v1};
 use banyan_registry::device;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -107,7 +110,17 @@ impl Companion {
     }
 
     /// Returns the log entry. A `removal` is recorded whoever requests it.
-    pub(super) fn entry(mut self, shard: &Inner, command: Command, removal: Option<&SclRemoval>) -> Bytes {
+    pub(super) fn entry(self, shard: &Inner, command: Command, removal: Option<&SclRemoval>) -> Bytes {
+        self.bound_entry(shard, (command, Vec::new()), removal)
+    }
+
+    /// Like [`Companion::entry`], with the targets of the references that the command stores.
+    pub(super) fn bound_entry(
+        mut self,
+        shard: &Inner,
+        (command, targets): (Command, Vec<BoundTarget>),
+        removal: Option<&SclRemoval>,
+    ) -> Bytes {
         if let Some(removal) = removal {
             let record = self.0.get_or_insert_with(|| v1::AuditRecord {
                 actor: Some(v1::Actor { name: command.entity.0.clone(), source: String::new() }),
@@ -123,7 +136,7 @@ impl Companion {
             record.target = shard.scl.address(path);
         }
         let batch = v1::RegistryBatch { audit: self.0, ..v1::RegistryBatch::default() };
-        let command = convert::command_into_bytes(command);
+        let command = with_targets(convert::command_into_bytes(command), targets);
         convert::registry_entry_to_bytes(v1::RegistryEntry {
             batch: Some(batch),
             command,

@@ -19,7 +19,7 @@ use banyan_model::{
     admit::{self, Admission, Target, TargetAdmission},
     announce::{self, SubtreeLookup},
     apoc::MatchDepth,
-    internal::{Reason, entity_path, is_ambiguous, possible_link},
+    internal::{Reason, access_context, binding::with_creator, entity_path, is_ambiguous, possible_link},
     onem2m::{hidden, options, policy::Circumstances},
     tree::Tree,
     validate,
@@ -167,6 +167,33 @@ pub(crate) fn judge(
         (_, Ok(())) => Verdict::Granted(admission),
         (_, Err(refusal)) => Verdict::Refused(refusal),
     })
+}
+
+/// Returns the attributes of its target that rules with `aca` let a RETRIEVE read, or else a resource to fetch first.
+pub(super) fn permitted_attributes(
+    shard: &Inner,
+    view: &View<'_>,
+    request: &RequestPrimitive,
+    leases: &Leases,
+) -> Result<Result<Vec<String>, Source>, ViewError> {
+    let Ok(admission) = admit::admit(view, &shard.scl, request)? else { return Ok(Ok(Vec::new())) };
+    let names =
+        resolve(shard, view, admission.governing, leases, &mut Vec::new()).and_then(|(governing, right)| {
+            let requester = (&request.requesting_entity, &Circumstances::of(request, clock::now()));
+            let mut find = |asked: HolderLookup<'_>| find(shard, view, asked, leases, &mut Vec::new());
+            access_context::permitted_attributes(
+                &shard.scl,
+                &governing,
+                right.as_deref(),
+                requester,
+                &mut find,
+            )
+        });
+    match names {
+        Ok(names) => Ok(Ok(names)),
+        Err(Lookup::Missing(source)) => Ok(Err(source)),
+        Err(Lookup::Failed(error)) => Err(error),
+    }
 }
 
 /// Resolves a target below an application that is addressed through its aPoC; sclBase's aPocHandling applies to it.
@@ -467,7 +494,7 @@ fn stored(
         return Ok(None);
     }
     let resource = Tree::new(view, &shard.scl).resource(path)?;
-    Ok(Some(resource.map(|resource| Arc::new(resource.representation))))
+    Ok(Some(resource.map(|resource| Arc::new(with_creator(resource)))))
 }
 
 /// Returns the leased copy of a resource. If there is no lease that `believed` accepts, fails with `Lookup::Missing`.

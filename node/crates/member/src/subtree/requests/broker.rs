@@ -18,7 +18,11 @@ use banyan_broker::{
 };
 use banyan_model::{
     Entity, Method, Path, Refusal, RequestId, RequestPrimitive, StatusCode, Timestamp, TreeView, apply,
-    internal::deletion::deleted_root, key::Key, onem2m::hidden, tree::Tree, validate,
+    internal::{deletion::deleted_root, is_marked_partition},
+    key::Key,
+    onem2m::hidden,
+    tree::Tree,
+    validate,
 };
 use banyan_proto::{
     release::LaterFeature,
@@ -130,6 +134,25 @@ impl ShardHandle {
             let is_applied = !missing.is_empty() && apply::recorded(view, id)?.is_some();
             Ok(if is_applied { Vec::new() } else { missing })
         })
+    }
+
+    /// Returns true if a batch has messages for a partition of a space that does not yet admit the root of the space.
+    pub(crate) fn is_unmarked_partition(
+        &self,
+        subtree: &Path,
+        batch: &v1::BrokerBatch,
+    ) -> Result<bool, ShardError> {
+        let is_for_partition = |operation: &v1::BrokerOperation| match &operation.kind {
+            Some(Kind::Publish(publish)) => publish.creation.is_some_and(|creation| creation.is_partition),
+            _ => false,
+        };
+        if !batch.operations.iter().any(is_for_partition)
+            || !self.group().uses_later(LaterFeature::AccessContext)
+        {
+            return Ok(false);
+        }
+        self.inner
+            .read_at(subtree, |view| Ok(!is_marked_partition(&Tree::new(view, &self.inner.scl), subtree)?))
     }
 
     /// Returns true if a resource of this shard exists.
@@ -256,6 +279,9 @@ fn must_wait(
     at: Timestamp,
 ) -> Result<bool, ViewError> {
     connect.creation = None;
+    if let Some(creation) = connect.will.as_mut().and_then(|will| will.publish.as_mut()?.creation.as_mut()) {
+        creation.is_partition = false;
+    }
     connect.entity.clear();
     let session = connect.session.clone().map(Path::from).unwrap_or_default();
     if let Some(root) = deleted_root(view, &session)? {

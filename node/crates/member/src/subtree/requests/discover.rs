@@ -7,13 +7,17 @@ use super::{
     authorise::{self, Leases, Visibility},
     scan_permission::FailingScl,
 };
-use crate::subtree::{
-    ShardError, ShardHandle, Source,
-    state::view::{View, ViewError},
+use crate::{
+    clock,
+    subtree::{
+        ShardError, ShardHandle, Source,
+        state::view::{View, ViewError},
+    },
 };
 use banyan_model::{
     Entity,
     access::{Flag, GoverningRight},
+    onem2m::policy::Circumstances,
     path::Slot,
     query::{self, Candidate, Cursor, Position, Search},
 };
@@ -26,6 +30,9 @@ const VISITS_MAX: usize = 256;
 const STEPS_MAX: usize = 32;
 /// Maximum number of accessRights fetched concurrently.
 const RIGHTS_MAX: usize = 16;
+
+/// The entity that searches, the properties of its request, and the flag that it needs, or `None` for any.
+type Requester<'a> = (&'a Entity, Circumstances, Option<Flag>);
 
 impl ShardHandle {
     /// Continues a search from a cursor. Returns the matching addresses, which may exceed `limit` by up to one step's
@@ -41,6 +48,18 @@ impl ShardHandle {
         limit: usize,
         deadline: Instant,
     ) -> Result<(Vec<String>, Option<Cursor>), ShardError> {
+        self.discover_for((entity, Circumstances::default()), search, from, limit, deadline).await
+    }
+
+    /// Like [`ShardHandle::discover`], with the properties of the request that the conditions of oneM2M rules test.
+    pub(crate) async fn discover_for(
+        &self,
+        (entity, client): (&Entity, Circumstances),
+        search: &Search,
+        from: Option<Cursor>,
+        limit: usize,
+        deadline: Instant,
+    ) -> Result<(Vec<String>, Option<Cursor>), ShardError> {
         let mut uris = Vec::new();
         let mut next = from;
         let needed = search
@@ -50,11 +69,11 @@ impl ShardHandle {
         for _ in 0..STEPS_MAX {
             let scl = &self.inner.scl;
             let page = self.read(|view| {
-                let mut is_hidden = |governing: &_| self.is_hidden(view, governing, (entity, needed));
+                let mut is_hidden = |governing: &_| self.is_hidden(view, governing, (entity, client, needed));
                 query::discover_visible(view, scl, search, next.take(), VISITS_MAX, &mut is_hidden)
             })?;
             let candidates = page.candidates.into_iter().map(|Candidate { uri, governing }| (uri, governing));
-            uris.extend(self.visible((entity, needed), candidates.collect(), deadline).await?);
+            uris.extend(self.visible((entity, client, needed), candidates.collect(), deadline).await?);
             next = page.next;
             if next.is_none() || uris.len() >= limit {
                 break;
@@ -74,17 +93,18 @@ impl ShardHandle {
         limit: usize,
         deadline: Instant,
     ) -> Result<(Vec<String>, Option<Position>), ShardError> {
+        let requester = (entity, Circumstances::default(), None);
         let own_last = self.slots().last.min(last);
         let mut uris = Vec::new();
         for _ in 0..STEPS_MAX {
             let step = self.read_owned(from.slot, own_last, |view| {
-                let mut is_hidden = |governing: &_| self.is_hidden(view, governing, (entity, None));
+                let mut is_hidden = |governing: &_| self.is_hidden(view, governing, requester);
                 query::discover_paged(view, &self.inner.scl, search, (&from, own_last), &mut is_hidden)
             })?;
             let candidates = step.matches.into_iter().enumerate();
             let candidates =
                 candidates.map(|(index, (found, after))| ((index, found.uri, after), found.governing));
-            let mut matches = self.visible((entity, None), candidates.collect(), deadline).await?;
+            let mut matches = self.visible(requester, candidates.collect(), deadline).await?;
             matches.sort_unstable_by_key(|(index, ..)| *index);
             for (_, uri, after) in matches {
                 uris.push(uri);
@@ -106,16 +126,27 @@ impl ShardHandle {
         &self,
         view: &View<'_>,
         governing: &GoverningRight,
-        requester: (&Entity, Option<Flag>),
+        requester: Requester<'_>,
     ) -> Result<bool, ViewError> {
-        let sight = authorise::sight(&self.inner, view, governing, requester, &Leases::new())?;
+        let sight = self.sight(view, governing, requester, &Leases::new())?;
         Ok(matches!(sight, Visibility::Hidden))
+    }
+
+    fn sight(
+        &self,
+        view: &View<'_>,
+        governing: &GoverningRight,
+        (entity, client, needed): Requester<'_>,
+        leases: &Leases,
+    ) -> Result<Visibility, ViewError> {
+        let circumstances = Circumstances { now: Some(clock::now()), ..client };
+        authorise::sight_in(&self.inner, view, governing, (entity, &circumstances), needed, leases)
     }
 
     /// Returns the candidates that the entity may see, in any order.
     async fn visible<T>(
         &self,
-        requester: (&Entity, Option<Flag>),
+        requester: Requester<'_>,
         mut candidates: Vec<(T, GoverningRight)>,
         deadline: Instant,
     ) -> Result<Vec<T>, ShardError> {
@@ -126,7 +157,7 @@ impl ShardHandle {
             let mut missing = HashSet::<Source>::new();
             self.read(|view| {
                 for (candidate, governing) in candidates.drain(..) {
-                    match authorise::sight(&self.inner, view, &governing, requester, &leases)? {
+                    match self.sight(view, &governing, requester, &leases)? {
                         Visibility::Visible => visible.push(candidate),
                         Visibility::Hidden => {}
                         Visibility::Missing(source) => {

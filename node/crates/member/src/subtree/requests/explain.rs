@@ -74,7 +74,8 @@ fn reasons(
     };
     let named_by = named_by.map(|path| shard.scl.address(&path));
     let entity = normalized_entity(&shard.scl, &request.requesting_entity.0).0;
-    Ok(access::explain(governing, *resolved, named_by.as_deref(), admission.flag, &entity, *because))
+    let resolved = banyan_model::internal::binding::bound_right(&shard.scl, governing, *resolved);
+    Ok(access::explain(governing, resolved, named_by.as_deref(), admission.flag, &entity, *because))
 }
 
 /// Returns the resource that names an accessRight: the addressed one, or the nearest one above it.

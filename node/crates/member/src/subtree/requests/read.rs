@@ -8,14 +8,16 @@ use crate::subtree::{
     state::view::{View, ViewError},
 };
 use banyan_model::{
-    Entity, Method, Path, Refusal, RequestId, RequestPrimitive, ResourceType, ResponsePrimitive, StatusCode,
-    SubtreeRoot,
+    Body, Entity, Method, Path, Refusal, RequestId, RequestPrimitive, ResourceType, ResponsePrimitive,
+    StatusCode, SubtreeRoot,
     admit::{Admission, Target},
     announce::scl_path,
     apply,
     filter::FilterCriteria,
+    internal::{Reason, access_context},
     key::Key,
     links,
+    onem2m::options,
     outbox::Message,
     primitive::{Conditions, Listing},
     query,
@@ -26,6 +28,7 @@ use banyan_model::{
     value::NamedReference,
 };
 use banyan_net::tenant;
+use banyan_proto::release::LaterFeature;
 use bytes::Bytes;
 use std::{
     panic::{self, AssertUnwindSafe},
@@ -145,7 +148,17 @@ impl ShardHandle {
         path: &Path,
         deadline: Instant,
     ) -> Result<bool, ShardError> {
-        let request = RequestPrimitive::new(Method::Retrieve, path.clone(), entity.clone());
+        self.may_retrieve(RequestPrimitive::new(Method::Retrieve, path.clone(), entity.clone()), deadline)
+            .await
+    }
+
+    /// Like [`ShardHandle::may_read`], with the properties of a request that the conditions of oneM2M rules test.
+    pub(crate) async fn may_retrieve(
+        &self,
+        request: RequestPrimitive,
+        deadline: Instant,
+    ) -> Result<bool, ShardError> {
+        let path = &request.target;
         let mut leases = Leases::new();
         loop {
             let step = self.inner.step(path, |view| {
@@ -441,6 +454,16 @@ fn retrieve_with<T: From<ResponsePrimitive>>(
 ) -> Result<Step<T>, ViewError> {
     let admission = match authorise::authorise(shard, view, request, leases)? {
         Verdict::Granted(admission) => admission,
+        Verdict::Refused(refusal)
+            if Reason::LacksOperation.matches(&refusal.info)
+                && access_context::accepts_partial(request)
+                && shard.group.uses_later(LaterFeature::AccessContext) =>
+        {
+            return Ok(match retrieve_permitted(shard, view, request, leases)? {
+                Ok(response) => Step::Done(response.unwrap_or_else(|| refusal.into()).into()),
+                Err(source) => Step::Missing(source),
+            });
+        }
         Verdict::Refused(refusal) => {
             return Ok(Step::Done(ResponsePrimitive::from(explained(view, request, refusal)?).into()));
         }
@@ -450,6 +473,32 @@ fn retrieve_with<T: From<ResponsePrimitive>>(
         return Ok(Step::Long);
     }
     respond(&admission).map(Step::Done)
+}
+
+/// Serves a RETRIEVE as if it had selected the attributes that rules with `aca` permit. Returns `None` if there are none,
+/// and the inner error if a resource must be fetched first.
+fn retrieve_permitted(
+    shard: &Inner,
+    view: &View<'_>,
+    request: &RequestPrimitive,
+    leases: &Leases,
+) -> Result<Result<Option<ResponsePrimitive>, Source>, ViewError> {
+    let names = match authorise::permitted_attributes(shard, view, request, leases)? {
+        Ok(names) => names,
+        Err(source) => return Ok(Err(source)),
+    };
+    let mut request = request.clone();
+    request.onem2m.iter_mut().for_each(|onem2m| options::declare_attributes(onem2m, &names));
+    let admission = match authorise::authorise(shard, view, &request, leases)? {
+        Verdict::Granted(admission) => admission,
+        Verdict::Refused(_) => return Ok(Ok(None)),
+        Verdict::Missing(source) => return Ok(Err(source)),
+    };
+    let mut response = query::retrieve(view, &shard.scl, &request, &admission)?;
+    if let Body::Representation(resource) = &mut response.body {
+        access_context::set_permitted(resource, names);
+    }
+    Ok(Ok(Some(response)))
 }
 
 /// Returns the key of the instance if the response to a RETRIEVE depends on nothing else.

@@ -3,7 +3,7 @@
 use super::{
     audit::{Companion, created},
     authorise::{self, CheckOutcome, Leases, Verdict},
-    broker, content_size, reading_names, readings,
+    broker, content_size, reading_names, readings, references,
     scl_removal::SclRemoval,
 };
 use crate::subtree::{
@@ -18,16 +18,26 @@ use banyan_model::{
     Command, Execution, Method, Operation, Path, RequestId, RequestPrimitive, ResourceType,
     ResponsePrimitive, StatusCode, SubtreeRoot, Timestamp, apply,
     group::VerifiedMembers,
-    internal::deletion,
+    internal::{access_context::store_subscriber, binding::BoundTarget, deletion},
+    onem2m_request::OneM2mRequest,
     path::Slot,
     validate::{self, Policy},
 };
-use banyan_proto::{convert, release::Feature, v1};
+use banyan_proto::{
+    convert,
+    internal::binding::with_targets,
+    release::{Feature, LaterFeature},
+    v1,
+};
 use banyan_raft::ProposeError;
 use banyan_storage::planted::{self, Bug};
 use banyan_trace::{Kind, Step, Trace};
 use bytes::Bytes;
-use std::{sync::Arc, time::Instant};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use std::{collections::HashSet, sync::Arc, time::Instant};
+
+/// Maximum number of resources that one write fetches concurrently.
+const FETCHES_MAX: usize = 32;
 
 /// Receives the outcome of a write: the encoded `ResponsePrimitive`, or the reason why there is none. Must not block.
 pub type Answer = Box<dyn FnOnce(Result<Bytes, ShardError>) + Send>;
@@ -176,7 +186,7 @@ impl WriteJob {
         };
         let decision = decision.and_then(|decision| {
             let operation =
-                if let Decision::Propose(command, _) = &decision { Some(&command.operation) } else { None };
+                if let Decision::Propose(command, ..) = &decision { Some(&command.operation) } else { None };
             if let Some(Operation::CreateInstance { container, .. }) =
                 operation.filter(|_| view.has_missed_cache())
             {
@@ -190,7 +200,7 @@ impl WriteJob {
             Ok(Decision::Known(recorded)) => reply.answer(Ok(recorded)),
             Ok(Decision::Answer(response)) => reply.answer(Ok(convert::response_into_bytes(response))),
             Ok(Decision::Elsewhere) => reply.answer(Err(ShardError::NotLeader { leader: None })),
-            Ok(Decision::Propose(mut command, removal)) => {
+            Ok(Decision::Propose(mut command, targets, removal)) => {
                 readings::mark_forwarded(shard, &mut command);
                 reading_names::mark_instances(shard, &mut command);
                 let step = commit_step(trace, arrived);
@@ -211,8 +221,8 @@ impl WriteJob {
                     _ => None,
                 };
                 let entry = match companion {
-                    Some(companion) => companion.entry(shard, command, removal.as_deref()),
-                    None => convert::command_into_bytes(command),
+                    Some(companion) => companion.bound_entry(shard, (command, targets), removal.as_deref()),
+                    None => with_targets(convert::command_into_bytes(command), targets),
                 };
                 if let Some(removal) = removal {
                     reply.inspect(move |response| removal.log(response));
@@ -235,7 +245,12 @@ impl WriteJob {
                 reply.begun = false;
                 let work = *work;
                 let job = WriteJob { subtree, work, id, arrived, deadline, leases, trace, reply };
-                crate::task::spawn(job.fetch(shard.clone(), source));
+                crate::task::spawn(job.fetch(shard.clone(), vec![source]));
+            }
+            Ok(Decision::MissingTargets(sources, work)) => {
+                reply.begun = false;
+                let job = WriteJob { subtree, work: *work, id, arrived, deadline, leases, trace, reply };
+                crate::task::spawn(job.fetch(shard.clone(), sources));
             }
             Err(error) => reply.answer(Err(shard.fail(&error))),
         }
@@ -257,13 +272,19 @@ impl WriteJob {
         shard.subtrees.send(&shard, self);
     }
 
-    /// Fetches a missing accessRight, then sends the job back to the actor.
-    async fn fetch(mut self, shard: Arc<Inner>, source: Source) {
-        let fetched = tokio::time::timeout_at(self.deadline.into(), shard.rights.fetch(&source)).await;
+    /// Fetches a missing accessRight or the targets of references, then sends the job back to the actor.
+    async fn fetch(mut self, shard: Arc<Inner>, sources: Vec<Source>) {
+        let fetches = stream::iter(sources).map(|source| {
+            let lease = shard.rights.fetch(&source);
+            async move { lease.await.map(|lease| (source, lease)) }
+        });
+        let all = fetches.buffer_unordered(FETCHES_MAX).try_collect::<Leases>();
+        let fetched = tokio::time::timeout_at(self.deadline.into(), all).await;
         match fetched {
-            Ok(Ok(lease)) => {
-                self.leases.retain(|(known, _)| *known != source);
-                self.leases.push((source, lease));
+            Ok(Ok(leases)) => {
+                let renewed: HashSet<&Source> = leases.iter().map(|(source, _)| source).collect();
+                self.leases.retain(|(known, _)| !renewed.contains(known));
+                self.leases.extend(leases);
                 shard.subtrees.send(&shard, self);
             }
             Ok(Err(error)) => {
@@ -325,17 +346,19 @@ pub(super) enum Decision {
     Answer(ResponsePrimitive),
     /// The subtree has moved to another shard.
     Elsewhere,
-    Propose(Command, Option<Box<SclRemoval>>),
+    Propose(Command, Vec<BoundTarget>, Option<Box<SclRemoval>>),
     /// A batch of the MQTT broker, with the time of its log entry.
     ProposeBatch(v1::BrokerBatch, Timestamp),
     Missing(Source, Box<Work>),
+    /// The write stores references to these resources of other shards.
+    MissingTargets(Vec<Source>, Box<Work>),
     /// The write creates a resource at a path that a deleted tree still occupies.
     Deleting(Path, Box<Work>),
 }
 
 impl Decision {
     fn unless_deleting(self, view: &View<'_>, retry: Box<Work>) -> Result<Decision, ViewError> {
-        if let Decision::Propose(command, _) = &self
+        if let Decision::Propose(command, ..) = &self
             && let Some(path) = created(&command.operation)
             && let Some(root) = deletion::deleted_root(view, path)?
         {
@@ -398,6 +421,12 @@ fn decide(
             return Ok(Decision::Missing(source, Box::new(Work::Request(request, verified))));
         }
     }
+    let targets = match references::targets(shard, view, (&request, &admission.target), leases, arrived)? {
+        Ok(targets) => targets,
+        Err(sources) => {
+            return Ok(Decision::MissingTargets(sources, Box::new(Work::Request(request, verified))));
+        }
+    };
     // A oneM2M UPDATE leaves announceTo unchanged.
     if request.onem2m.is_none() || request.method != Method::Update {
         match authorise::announcement(shard, view, &mut request, &mut admission, leases, arrived)? {
@@ -420,6 +449,8 @@ fn decide(
     if readings::has_excluded_overlap(shard, view, &request)? {
         return Ok(Decision::Answer(ResponsePrimitive::status(StatusCode::PreconditionFailed)));
     }
+    let client =
+        request.onem2m.as_deref().map(|&OneM2mRequest { source, is_proved, .. }| (source, is_proved));
     let policy = Policy { name_seed: rand::random(), ..shard.config.policy.clone() };
     let at = shard.signals.stamp();
     let command =
@@ -428,6 +459,16 @@ fn decide(
         Ok(mut command) => {
             if command.operation.stores_instances() && shard.group.uses(Feature::InstanceTimes) {
                 command.operation.order_instances(command.at);
+            }
+            if let Operation::Create { representation, .. } = &mut command.operation
+                && representation.resource_type == ResourceType::Subscription
+                && let Some((source, is_proved)) = client
+                && shard.group.uses_later(LaterFeature::AccessContext)
+            {
+                store_subscriber(
+                    representation,
+                    &OneM2mRequest { source, is_proved, ..OneM2mRequest::default() },
+                );
             }
             command.operation = shard.with_members_named(command.operation);
             readings::mark_origin(shard, &mut command.operation);
@@ -440,7 +481,7 @@ fn decide(
                         return Ok(Decision::Answer(rejection.into()));
                     }
                     let removal = SclRemoval::of(view, &shard.scl, &command)?;
-                    Decision::Propose(command, removal)
+                    Decision::Propose(command, targets, removal)
                 }
             }
         }

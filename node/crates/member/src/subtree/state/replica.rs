@@ -17,7 +17,8 @@ use banyan_broker::records::Hints;
 use banyan_codec::status_name;
 use banyan_model::{
     Command, Operation, Path, RequestId, ResponsePrimitive, Scl, StatusCode, Timestamp,
-    apply::{self, Change, Effect, Journal, Outcome},
+    apply::{Change, Effect, Journal, Outcome},
+    internal::binding::{BoundTarget, apply_bound},
     internal::deletion,
     key::Key,
     path::Slot,
@@ -123,11 +124,11 @@ impl ShardReplica {
         journal.names = journal.names.at(*newest);
         staged.below().show_deleted(matches!(entry, ShardEntry::Deletion { .. }));
         let outcome = match entry {
-            ShardEntry::Command(mut command) => {
+            ShardEntry::Command(mut command, targets) => {
                 if planted::has(Bug::DropsDedup) {
                     command.id = RequestId::default();
                 }
-                apply::apply_with(&*staged, &self.scl, *newest, &command, journal).and_then(|outcome| {
+                apply_bound(&*staged, &self.scl, *newest, (&command, &targets), journal).and_then(|outcome| {
                     // The changes are not staged yet, so the records of deleted sessions can still be read.
                     hints.add_deleted_sessions(&*staged, &outcome.effects)?;
                     *has_background_step |= matches!(command.operation, Operation::Expire)
@@ -210,7 +211,7 @@ impl ShardReplica {
 /// A log entry that changes the tree.
 #[allow(clippy::large_enum_variant)] // It lives only while it is applied.
 pub(super) enum ShardEntry {
-    Command(Command),
+    Command(Command, Vec<BoundTarget>),
     Broker(v1::BrokerEntry),
     Registry(Box<v1::RegistryEntry>),
     Restore(RestoreEntry),
@@ -239,12 +240,13 @@ impl ShardEntry {
             Some(entry) => (entry.command, entry.batch.map(Box::new)),
             None => (bytes, None),
         };
-        Ok((ShardEntry::Command(convert::command_from_bytes(command)?), companion))
+        let (command, targets) = banyan_proto::internal::binding::split_targets(command)?;
+        Ok((ShardEntry::Command(convert::command_from_bytes(command)?, targets), companion))
     }
 
     fn slot(&self) -> Option<Slot> {
         match self {
-            ShardEntry::Command(command) => command.operation.slot(),
+            ShardEntry::Command(command, _) => command.operation.slot(),
             ShardEntry::Restore(entry) => entry.slot(),
             ShardEntry::Deletion { path, .. } => Some(path.slot()),
             ShardEntry::Broker(entry) => entry
@@ -259,7 +261,7 @@ impl ShardEntry {
 
     pub(super) fn at(&self) -> Timestamp {
         match self {
-            ShardEntry::Command(command) => command.at,
+            ShardEntry::Command(command, _) => command.at,
             ShardEntry::Restore(entry) => entry.at,
             ShardEntry::Deletion { at, .. } => *at,
             ShardEntry::Broker(entry) => Timestamp(entry.at_ms),

@@ -3,7 +3,7 @@
 //! The console's `remedy.tsx` matches some of these sentences with regular expressions.
 
 use super::{DecisionReason, DefaultRight, Flag, GoverningRight, Holder, Privileges, is_right};
-use crate::{Representation, Value, value::Struct};
+use crate::{Representation, Value, binding, value::Struct};
 
 /// Returns sentences that name the governing access right and the reason for the decision. `governing`, `resolved` and
 /// `flag` are the inputs of the decision; `of` is the address of the resource whose accessRightID was looked up.
@@ -55,6 +55,7 @@ fn rule(
             ));
         }
         GoverningRight::AccessRight { uri, otherwise } => {
+            let uri = binding::address(uri);
             let comma = if of.is_some() { "," } else { "" };
             let of = of.map_or(String::new(), |of| format!(", the accessRightID of {of}"));
             lines.push(if resolved.is_some_and(is_right) { format!("the accessRight {uri}{of}{comma} applies") } else { format!(
@@ -64,7 +65,7 @@ fn rule(
         }
         GoverningRight::Policies { uris, privileges, otherwise } => {
             let half = if *privileges == Privileges::OverItself { "the selfPermissions of " } else { "" };
-            let uris = uris.join(", ");
+            let uris = uris.iter().map(|uri| binding::address(uri)).collect::<Vec<_>>().join(", ");
             let owners = allowed_entities(otherwise);
             lines.push(format!(
                 "{half}the accessRights {uris} apply; if none exists, the default access right allows {owners}"

@@ -3,7 +3,7 @@
 
 use super::{Decision, DecisionReason, DefaultRight, Flag, HolderLookup, RightsCheck, denied, is_right};
 use crate::{
-    Representation, StatusCode,
+    Representation, StatusCode, binding,
     onem2m::{
         extra, id,
         policy::{self, NOTIFY, OPERATIONS, StoredRule},
@@ -33,8 +33,8 @@ impl<E> RightsCheck<'_, E> {
             Privileges::OverItself => (extra::SELF_RULES, "selfPermissions"),
         };
         match policy::borrow(access_right, rules) {
-            Some(rules) => self.by_rules(rules, flag),
-            None => self.by_permissions(access_right.get(permissions), flag),
+            Some(rules) => self.by_rules(access_right, rules, flag),
+            None => self.by_permissions(access_right, permissions, flag),
         }
     }
 
@@ -46,14 +46,18 @@ impl<E> RightsCheck<'_, E> {
         flag: Flag,
     ) -> Result<Decision<'r>, E> {
         let mut refusal = None;
-        for uri in uris {
+        for reference in uris {
+            let uri = binding::address(reference);
             if let Some(cse) = remote::whole_cse(uri) {
                 if remote::entity(self.scl, cse).0 == self.entity {
                     return Ok(Decision::granted(DecisionReason::Owner));
                 }
                 continue;
             }
-            let Some(right) = (self.find)(HolderLookup::At(uri))?.filter(|right| is_right(right)) else {
+            let right = (self.find)(HolderLookup::At(uri))?;
+            let Some(right) =
+                right.filter(|right| is_right(right) && binding::means(self.scl, reference, right))
+            else {
                 continue;
             };
             match self.by_right(&right, privileges, flag)?.outcome {
@@ -72,6 +76,7 @@ impl<E> RightsCheck<'_, E> {
 
     fn by_rules<'r>(
         &mut self,
+        access_right: &Representation,
         rules: impl Iterator<Item = StoredRule<'r>>,
         flag: Flag,
     ) -> Result<Decision<'static>, E> {
@@ -83,7 +88,7 @@ impl<E> RightsCheck<'_, E> {
             let applies = rule.terms.applies(operation, self.circumstances);
             // A rule whose conditions are not met does not even reveal that the resource exists.
             let tells = !is_known && rule.terms.applies(rule.terms.operations, self.circumstances);
-            if (applies || tells) && (rule.names(&originator) || self.is_in_group(&rule)?) {
+            if (applies || tells) && (rule.names(&originator) || self.is_in_group(access_right, &rule)?) {
                 if applies && self.is_covered_with(&rule) {
                     return Ok(Decision::granted(DecisionReason::Rule(at + 1)));
                 }
@@ -99,14 +104,15 @@ impl<E> RightsCheck<'_, E> {
         if rule.terms.attributes().next().is_none() {
             return true;
         }
+        self.permitted.extend(rule.terms.attributes().map(str::to_owned));
         let is_declared = !self.uncovered.is_empty();
         self.uncovered.retain(|name| !rule.terms.attributes().any(|allowed| allowed == *name));
         is_declared && self.uncovered.is_empty()
     }
 
-    fn is_in_group(&mut self, rule: &StoredRule<'_>) -> Result<bool, E> {
+    fn is_in_group(&mut self, access_right: &Representation, rule: &StoredRule<'_>) -> Result<bool, E> {
         for group in rule.groups(self.scl) {
-            if self.holder_includes(group)? {
+            if self.holder_includes(access_right, group)? {
                 return Ok(true);
             }
         }

@@ -83,6 +83,22 @@ pub const ROOT_NAME: &str = "rootName";
 /// In a view of an application: the address of its polling channel.
 pub const CHANNEL: &str = "channel";
 
+/// In a view: the only attributes that the originator may read.
+pub(crate) const PERMITTED: &str = "permitted";
+/// In the copy of a resource that a permission check uses: its creator.
+pub(crate) const CREATED_BY: &str = "createdBy";
+
+/// The incarnation of each resource that a resource references (`binding`).
+pub(crate) const BINDINGS: &str = "bindings";
+/// The IP address from which a subscription was created.
+pub(crate) const SUBSCRIBER_SOURCE: &str = "subscriberSource";
+/// True if the creator of a subscription was authenticated.
+pub(crate) const SUBSCRIBER_IS_PROVED: &str = "subscriberIsProved";
+/// Marks an application that is a partition of an MQTT space.
+pub(crate) const IS_PARTITION: &str = "isPartition";
+/// The extras that no edge receives, because an edge of release 0.4.0 could not decode them.
+const NODES_ONLY: [&str; 4] = [BINDINGS, SUBSCRIBER_SOURCE, SUBSCRIBER_IS_PROVED, IS_PARTITION];
+
 /// The names above that are not in a table, and the names used in rule structures (`policy`).
 const NAMES: [&str; 27] = [
     TYPE,
@@ -117,7 +133,13 @@ const NAMES: [&str; 27] = [
 /// Returns every name that an extra, or a structure in one, may have.
 pub fn names() -> impl Iterator<Item = &'static str> {
     let attributes = TYPES.iter().flat_map(|of| of.attributes).chain(ADDED).map(|attribute| attribute.name);
-    attributes.chain(NAMES).chain(generic::NAMES)
+    attributes.chain(NAMES).chain(generic::NAMES).chain(NODES_ONLY).chain([PERMITTED, CREATED_BY])
+}
+
+/// Returns the attributes of a stored resource that an edge may receive.
+pub(crate) fn for_edges(mut resource: Representation) -> Representation {
+    resource.attributes.retain(|(name, _)| !NODES_ONLY.contains(name));
+    resource
 }
 
 /// Returns the extras of a resource.

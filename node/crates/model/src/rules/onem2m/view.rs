@@ -15,7 +15,8 @@ use crate::{
 /// # Errors
 /// This replica cannot read its own state and must stop.
 pub fn of_resource<V: TreeView>(tree: &Tree<'_, V>, resource: Resource) -> Result<Representation, V::Error> {
-    let Resource { path, representation: mut view, version, .. } = resource;
+    let Resource { path, representation, version, .. } = resource;
+    let mut view = extra::for_edges(representation);
     view.set(extra::ADDRESS, Value::Text(tree.scl.address(&path)));
     if view.resource_type.is_container()
         && let Some(state) = tree.instances(&path)?

@@ -221,6 +221,7 @@ impl Session {
         let creation = v1::MqttCreation {
             instances_max: retention.instances_max,
             age_seconds_max: retention.age_seconds_max,
+            is_partition: self.topics.is_partition(&entity),
             ..self.cluster.creation
         };
         Box::new(v1::MqttPublish {
