@@ -155,6 +155,12 @@ pub enum LaterFeature {
     MqttQueues,
     /// Secrets of devices that consist of the hash of a password.
     PasswordHashes,
+    /// References that are bound to their targets: `bound` in the log, and the bindings in a resource's record.
+    BoundReferences,
+    /// The address and the authentication of a oneM2M subscriber, the root of an MQTT space in its partitions, and the
+    /// permitted attributes in a response. Also the size of a flexContainer that includes its attribute names, and
+    /// notification targets that are MQTT topics.
+    AccessContext,
 }
 
 impl LaterFeature {
@@ -176,6 +182,8 @@ impl LaterFeature {
         LaterFeature::CompactRecords,
         LaterFeature::MqttQueues,
         LaterFeature::PasswordHashes,
+        LaterFeature::BoundReferences,
+        LaterFeature::AccessContext,
     ];
 
     /// Returns the name under which the feature is stored, sent and shown.
@@ -197,6 +205,8 @@ impl LaterFeature {
             LaterFeature::CompactRecords => "compact-records",
             LaterFeature::MqttQueues => "mqtt-queues",
             LaterFeature::PasswordHashes => "password-hashes",
+            LaterFeature::BoundReferences => "bound-references",
+            LaterFeature::AccessContext => "access-context",
         }
     }
 
@@ -218,7 +228,9 @@ impl LaterFeature {
             | LaterFeature::UnusedTopics
             | LaterFeature::CompactRecords
             | LaterFeature::MqttQueues
-            | LaterFeature::PasswordHashes => "0.5.0",
+            | LaterFeature::PasswordHashes
+            | LaterFeature::BoundReferences
+            | LaterFeature::AccessContext => "0.5.0",
         }
     }
 

@@ -64,6 +64,8 @@ pub struct Config {
     pub mqtt_settings: &'static str,
     /// Makes edges also serve oneM2M, under its default names. Default: no.
     pub onem2m: bool,
+    /// Further lines of the edges' `[onem2m]` section.
+    pub onem2m_settings: &'static str,
     /// Makes edges listen for CoAP and LwM2M: [`Cluster::coap`](super::Cluster::coap). Default: no.
     pub coap: bool,
     /// Makes edges listen for TR-069 and OMA DM: [`Cluster::managed_devices`](super::Cluster::managed_devices). Default:
@@ -137,6 +139,7 @@ impl Default for Config {
             mqtt: false,
             mqtt_settings: "",
             onem2m: false,
+            onem2m_settings: "",
             coap: false,
             managed_devices: false,
             coap_settings: String::new(),

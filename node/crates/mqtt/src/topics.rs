@@ -222,6 +222,11 @@ impl ClientTopics {
         self.incarnation
     }
 
+    /// Returns true if the entity of a destination is a partition of the client's space.
+    pub(crate) fn is_partition(&self, entity: &Entity) -> bool {
+        self.own.as_ref().is_some_and(|own| *entity != own.owner) && entity != self.owner()
+    }
+
     /// Returns the container of the client's session.
     pub fn session(&self) -> &Path {
         &self.session

@@ -230,6 +230,7 @@ impl Session {
             instances_max: retention.instances_max,
             age_seconds_max: retention.age_seconds_max,
             bytes_max: retention.bytes_max,
+            is_partition: self.topics.is_partition(&entity),
             ..self.cluster.creation
         };
         Box::new(v1::MqttPublish {
