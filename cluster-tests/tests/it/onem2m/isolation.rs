@@ -97,7 +97,6 @@ fn a_resource_of_another_application_looks_like_a_missing_one() {
             ("Calice", 9, json!({ "m2m:grp": { "rn": "g", "mnm": 1, "mid": ["Calice/c"] } })),
             ("Calice", 15, json!({ "m2m:pch": { "rn": "h" } })),
             ("Calice", 1, json!({ "m2m:acp": { "rn": "open", "pv": for_bob, "pvs": own } })),
-            ("Calice", 3, json!({ "m2m:cnt": { "rn": "shared", "acpi": ["Calice/open"] } })),
         ] {
             alice.create(parent, number, &body).await.expect("a response").expect(2001);
         }
@@ -120,6 +119,10 @@ fn a_resource_of_another_application_looks_like_a_missing_one() {
         }
 
         // Any permission on a resource reveals its existence, and so does a policy rule.
+        let shared = json!({ "m2m:cnt": { "rn": "shared", "acpi": ["Calice/open"] } });
+        alice.create("Calice", 3, &shared).await.expect("a response").expect(2001);
+        let found = bob.retrieve("Calice?fu=1").await.expect("a response").expect(2000);
+        assert_eq!(found["m2m:uril"], json!(["cse-in/Calice/shared"]));
         bob.retrieve("_/acme.example/id-in/cse-in/Calice/shared").await.expect("a response").expect(2000);
         bob.send("DELETE", "Calice/shared", "", "").await.expect("a response").expect(4103);
         let group = json!({ "m2m:grp": { "mnm": 1, "mid": ["Calice/shared/la"], "acpi": ["Calice/open"] } });

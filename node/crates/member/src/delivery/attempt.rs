@@ -192,6 +192,12 @@ async fn notify<S: Source>(
         return Ok(QueueAction::Again(pause));
     }
     let shard = source.shard().0;
+    if !is_last && source.is_contact_replaced(queue).await? {
+        tracing::info!(shard, subscription = %queue, "another entity has replaced the contact, ending the subscription");
+        context.counters.count(CountedOutcome::Refused);
+        ending::end(source, queue, up_to, None).await?;
+        return Ok(QueueAction::Again(Duration::ZERO));
+    }
     let notify = members::listed(source, context, queue, head.at, notify).await;
     let subscriber = Subscriber::of(&notify);
     let due = held_until.map_or(head.at, |until| until.max(head.at));

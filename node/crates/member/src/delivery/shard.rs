@@ -121,8 +121,11 @@ impl Source for ShardSource {
     }
 
     async fn may_notify(&self, subscription: &Path) -> Result<bool, SourceError> {
-        Ok(self.router.may_notify(subscription).await.map_err(failed)?
-            && !self.router.is_contact_replaced(&self.handle, subscription).await.map_err(failed)?)
+        self.router.may_notify(subscription).await.map_err(failed)
+    }
+
+    async fn is_contact_replaced(&self, subscription: &Path) -> Result<bool, SourceError> {
+        self.router.is_contact_replaced(&self.handle, subscription).await.map_err(failed)
     }
 
     async fn subscriber_access(&self, subscriber: &str) -> Result<SubscriberAccess, SourceError> {

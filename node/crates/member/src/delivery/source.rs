@@ -89,6 +89,14 @@ pub(super) trait Source: Send + Sync + 'static {
     /// Returns whether the subscriber may still receive notifications about the resource.
     fn may_notify(&self, subscription: &Path) -> impl Future<Output = Result<bool, SourceError>> + Send;
 
+    /// Returns true if the contact of a subscription is a container whose address a third party has reused.
+    fn is_contact_replaced(
+        &self,
+        _subscription: &Path,
+    ) -> impl Future<Output = Result<bool, SourceError>> + Send {
+        async { Ok(false) }
+    }
+
     /// Returns the state of a subscriber in the device registry.
     fn subscriber_access(
         &self,
