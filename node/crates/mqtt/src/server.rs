@@ -19,6 +19,7 @@ mod inbox;
 mod link;
 mod login;
 mod message;
+mod operation;
 mod reads;
 mod session;
 mod system;

@@ -39,6 +39,7 @@ mod request_resource;
 mod result;
 mod serialization;
 mod specializations;
+mod subscriber;
 mod timing;
 mod topic_target;
 mod websocket;

@@ -14,7 +14,6 @@ use banyan_proto::{
 };
 use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
-use prost::Message as _;
 use std::{future::ready, net::Ipv4Addr, sync::Arc};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -30,39 +29,26 @@ impl TopicBroker for Cluster {
         payload: Bytes,
     ) -> BoxFuture<'static, Result<(), Refusal>> {
         let topics = self.topics_of(entity);
-        let Destination { address, entity: writer, may_create, full_topic, retention } =
-            match destination(&topics, topic) {
-                Ok(destination) => destination,
-                Err(error) => return ready(Err(error)).boxed(),
-            };
-        let subtree = Path::from_segments(address::names(&address).take(2).map(str::to_owned).collect());
+        let destination = match destination(&topics, topic) {
+            Ok(destination) => destination,
+            Err(error) => return ready(Err(error)).boxed(),
+        };
+        let subtree =
+            Path::from_segments(address::names(&destination.address).take(2).map(str::to_owned).collect());
         let content = Classifier::default().classify(topic, None, &payload, false);
-        let envelope = v1::MqttEnvelope { qos: QoS::AtLeastOnce as u32, full_topic, ..Default::default() };
-        let creation = v1::MqttCreation {
-            instances_max: retention.instances_max,
-            age_seconds_max: retention.age_seconds_max,
-            member: topics.member(),
+        let envelope = v1::MqttEnvelope { qos: QoS::AtLeastOnce as u32, ..Default::default() };
+        let mut publish = self.publish_operation((&topics, destination), envelope, payload, content);
+        if let Some(creation) = &mut publish.creation {
             // A message must not undo the deletion of the entity's own application.
-            with_application: topics.recreates_application(),
-            ..self.creation
-        };
-        let publish = v1::MqttPublish {
-            address,
-            entity: writer.0,
-            payload,
-            content_type: content.content_type,
-            readings_type: content.readings_type,
-            envelope: envelope.encode_to_vec().into(),
-            creation: may_create.then_some(creation),
-            ..Default::default()
-        };
+            creation.with_application = topics.recreates_application();
+        }
         let origin = Arc::new(Origin {
             client: xxh3_64(entity.0.as_bytes()),
             entity: entity.0.clone(),
             client_id: String::new(),
             address: (Ipv4Addr::UNSPECIFIED, 0).into(),
         });
-        self.batcher.write(&subtree, Kind::Publish(Box::new(publish)), &origin).map(outcome).boxed()
+        self.batcher.write(&subtree, Kind::Publish(publish), &origin).map(outcome).boxed()
     }
 }
 

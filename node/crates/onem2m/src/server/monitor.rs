@@ -117,6 +117,7 @@ impl Call {
         let mut notification =
             self.cse.notification(RESPONSE_TIMEOUT).with(content, release_of(subscription));
         notification.needs_decision = true;
+        notification.subscription = Some(path.clone());
         let subscriber = subscription
             .text(extra::OWNER)
             .map_or_else(|| self.cse.scl.address(&path.subtree().path()), str::to_owned);

@@ -23,7 +23,7 @@ use bytes::Bytes;
 use futures_util::future::{join_all, try_join_all};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use std::sync::Arc;
+use std::{net::IpAddr, sync::Arc};
 
 /// Maximum number of notification targets for one result.
 const TARGETS_MAX: usize = 8;
@@ -35,6 +35,9 @@ const CONTENT_BYTES_MAX: usize = 4 << 10;
 pub(super) struct Note {
     head: Head,
     entity: String,
+    /// The address of the client, for the permission to notify an application.
+    #[serde(default)]
+    source: Option<IpAddr>,
     /// URLs and applications that receive the result.
     targets: Vec<String>,
     /// The body in JSON, unless it is large.
@@ -82,6 +85,7 @@ impl Call {
         let note = Note {
             head: self.parameters.head.clone(),
             entity: self.originator.entity.0.clone(),
+            source: self.originator.source,
             targets,
             content: content.unwrap_or_default().to_owned(),
             start_ms: schedule.start.map(|start| start.0),
@@ -184,9 +188,10 @@ impl Cse {
 
     /// Restores a request from its stored note.
     pub(super) fn restore_call(self: &Arc<Cse>, note: Note) -> Result<Call, String> {
-        let Note { mut head, entity, content, .. } = note;
+        let Note { mut head, entity, source, content, .. } = note;
         head.has_legacy_release_3 = self.has_legacy_release_3;
-        let originator = Originator { entity: Entity(entity), id: head.from.clone(), ..Originator::nobody() };
+        let originator =
+            Originator { entity: Entity(entity), id: head.from.clone(), source, ..Originator::nobody() };
         let parameters = Box::new(Parameters::new(head).map_err(|error| error.reason().to_owned())?);
         Ok(Call { cse: Arc::clone(self), parameters, originator, body: content.into() })
     }

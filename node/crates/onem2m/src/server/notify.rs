@@ -57,6 +57,8 @@ pub(super) struct Notification {
     pub(super) needs_decision: bool,
     /// True for a verification. An AE that receives over its own connection may connect later, so it need not respond.
     pub(super) is_verification: bool,
+    /// The subscription that causes the notification, unless its subscriber is waiting for the outcome.
+    pub(super) subscription: Option<Path>,
     pub(super) from: String,
     pub(super) content: Json,
     pub(super) release: &'static str,
@@ -166,6 +168,7 @@ impl Cse {
             needs_response: true,
             needs_decision: false,
             is_verification: false,
+            subscription: None,
             from,
             content: Json::Null,
             release: "3",
@@ -193,7 +196,11 @@ impl Cse {
         let content = self.dialect(is_old).verbatim_notification(&events, job.is_batch);
         let category =
             if extra::is_set(subscription, "ln") { Some(LATEST) } else { subscription.long("nec") };
-        let notification = Notification { category, ..notification.with(content, release_of(subscription)) };
+        let notification = Notification {
+            category,
+            subscription: subscription.text(extra::ADDRESS).and_then(|address| self.scl.local_path(address)),
+            ..notification.with(content, release_of(subscription))
+        };
         let contact = RequestPrimitive {
             requesting_entity: Entity(subscriber.clone()),
             ..self.question(Purpose::Contact)
@@ -206,7 +213,7 @@ impl Cse {
     pub(super) async fn deliver(
         &self,
         address: &str,
-        contact: RequestPrimitive,
+        mut contact: RequestPrimitive,
         notification: &Notification,
     ) -> Delivery {
         let (target, named) = serialization::split_target(address);
@@ -236,7 +243,7 @@ impl Cse {
             miss();
             return Delivery::elsewhere(notification.job);
         }
-        let response = self.send(&application.clone().into(), contact.clone()).await;
+        let response = self.contact_of(&application, &mut contact, notification.subscription.as_ref()).await;
         let unreached = |why: String| Delivery::failed(notification.job, why, "unanswered");
         let ways = match (response.body, response.status) {
             (Body::Representation(ways), _) => ways,

@@ -96,7 +96,7 @@ pub(crate) const SUBSCRIBER_SOURCE: &str = "subscriberSource";
 pub(crate) const SUBSCRIBER_IS_PROVED: &str = "subscriberIsProved";
 /// Marks an application that is a partition of an MQTT space.
 pub(crate) const IS_PARTITION: &str = "isPartition";
-/// The extras that no edge receives, because an edge of release 0.4.0 could not decode them.
+/// The extras that are in no ordinary view, because an edge of release 0.4.0 could not decode them.
 const NODES_ONLY: [&str; 4] = [BINDINGS, SUBSCRIBER_SOURCE, SUBSCRIBER_IS_PROVED, IS_PARTITION];
 
 /// The names above that are not in a table, and the names used in rule structures (`policy`).

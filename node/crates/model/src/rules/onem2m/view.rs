@@ -121,10 +121,17 @@ pub fn location<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Option<R
 }
 
 /// Returns the contact information of an application or a remoteCSE: its points of access and its polling channel.
+/// For a subscription, returns the address and the authentication of its subscriber.
 ///
 /// # Errors
 /// This replica cannot read its own state and must stop.
 pub fn contact<V: TreeView>(tree: &Tree<'_, V>, resource: Resource) -> Result<Representation, V::Error> {
+    if resource.representation.resource_type == ResourceType::Subscription {
+        return Ok(reduced(
+            &resource.representation,
+            &[extra::SUBSCRIBER_SOURCE, extra::SUBSCRIBER_IS_PROVED],
+        ));
+    }
     let channel = polling_channel(tree, &resource.path.child("notificationChannels"))?;
     let mut contact =
         reduced(&of_resource(tree, resource)?, &["poa", "rr", "aPoC", "csz", "srv", generic::NAMED]);

@@ -24,7 +24,6 @@ use banyan_proto::{
 };
 use banyan_registry::documents::REPORTED;
 use futures_util::FutureExt;
-use prost::Message as _;
 use std::{
     collections::{HashMap, HashSet},
     num::NonZeroU16,
@@ -187,7 +186,6 @@ impl Session {
             self.store.remember_own(&publish);
         }
         if let Some(creation) = &mut publish.creation {
-            creation.member = self.topics.member();
             creation.with_application = !self.publisher.is_registered || self.topics.recreates_application();
         }
         let subtree = subtree(&publish.address);
@@ -209,7 +207,6 @@ impl Session {
         destination: Destination,
         sender: u64,
     ) -> Box<v1::MqttPublish> {
-        let Destination { address, entity, may_create, full_topic, retention } = destination;
         let Publication { topic, payload, qos, is_retained, expiry_seconds, properties, .. } = message;
         if content.has_too_many_readings {
             let why = format!(
@@ -224,33 +221,12 @@ impl Session {
             expiry_seconds: *expiry_seconds,
             properties: properties.clone(),
             sender,
-            full_topic,
+            full_topic: None,
         };
-        let creation = v1::MqttCreation {
-            instances_max: retention.instances_max,
-            age_seconds_max: retention.age_seconds_max,
-            bytes_max: retention.bytes_max,
-            is_partition: self.topics.is_partition(&entity),
-            ..self.cluster.creation
-        };
-        Box::new(v1::MqttPublish {
-            address,
-            entity: entity.0,
-            payload: payload.clone(),
-            content_type: content.content_type,
-            readings_type: content.readings_type,
-            span: content.span.map(Into::into),
-            is_retained: *is_retained,
-            envelope: envelope.encode_to_vec().into(),
-            writer: None,
-            packet_id: 0,
-            creation: may_create.then_some(creation),
-            names: None,
-            expects_container: false,
-            keeps_container: false,
-            is_will: false,
-            queue: self.cluster.queue.filter(|_| *qos > QoS::AtMostOnce),
-        })
+        let mut publish =
+            self.cluster.publish_operation((&self.topics, destination), envelope, payload.clone(), content);
+        publish.is_retained = *is_retained;
+        publish
     }
 
     /// Ensures that the session names a subtree before the client gets PUBREC, because its PUBREL may reach another edge.

@@ -178,9 +178,6 @@ impl Session {
         let content = publish::classify(&mut Classifier::default(), &message, &destination);
         let mut publish = *self.operation(&message, content, destination, self.subscriptions.sender);
         publish.writer = Some(v1::MqttWriter { client: client.clone(), ..v1::MqttWriter::default() });
-        if let Some(creation) = &mut publish.creation {
-            creation.member = self.topics.member();
-        }
         Some(v1::MqttWill { publish: Some(publish), delay_seconds: delay.as_secs() })
     }
 
