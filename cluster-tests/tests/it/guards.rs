@@ -8,6 +8,7 @@ mod wait;
 mod client;
 mod site;
 
+mod issuers;
 mod memory;
 mod rows;
 
@@ -45,6 +46,12 @@ fn credentials_on_every_listener() {
 #[ignore = "gate"]
 fn registry_on_every_listener() {
     check(rows::registry);
+}
+
+#[test]
+#[ignore = "gate"]
+fn logins_on_every_listener() {
+    check(rows::logins);
 }
 
 #[test]

@@ -215,6 +215,11 @@ impl Client {
         })
     }
 
+    /// Returns true if an MQTT client has resumed a session.
+    pub(crate) fn has_resumed_session(&self) -> bool {
+        matches!(&self.protocol, Protocol::Mqtt(mqtt) if mqtt.is_session_present)
+    }
+
     /// Returns true if the last HTTP response is readable by a page from the request's Origin (CORS).
     pub(crate) fn is_readable_by_page(&self) -> bool {
         match &self.protocol {

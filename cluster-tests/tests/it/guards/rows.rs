@@ -4,6 +4,7 @@ mod credential;
 mod credentials_file;
 mod device_removal;
 mod expiry;
+mod failed_lookup;
 mod outage;
 mod revocation;
 mod rotation;
@@ -12,6 +13,10 @@ mod space;
 mod block;
 mod records;
 mod registry;
+
+mod hashes;
+mod jwt;
+mod reuse;
 
 mod failed_logins;
 mod rate;
@@ -35,7 +40,7 @@ use tokio::join;
 
 use crate::guards::client::Client;
 use crate::guards::matrix::{Guard, Matrix, Verdict};
-use crate::guards::site::{Account, Options, Server, Site};
+use crate::guards::site::{Account, Issuer, Options, Server, Site};
 use crate::guards::wait::eventually;
 
 pub(crate) async fn credentials(matrix: &Matrix) {
@@ -75,8 +80,34 @@ pub(crate) async fn registry(matrix: &Matrix) {
     site.finish(matrix);
 }
 
+pub(crate) async fn logins(matrix: &Matrix) {
+    let issuer = Issuer::start(&[jwt::KEY]);
+    let settings: String = issuer.iter().map(|issuer| format!("issuers = [{}]", issuer.entry(""))).collect();
+    let options = Options {
+        has_gateway: true,
+        edge_settings: settings.clone(),
+        gateway_settings: settings,
+        ..Options::default()
+    };
+    let site = Site::start(options).await;
+    let (other, with_space) = join!(site.start_edge(""), space::start_edge(&site));
+    let tokens = async {
+        if let Some(issuer) = &issuer {
+            jwt::rows(matrix, &site, issuer).await;
+        }
+    };
+    join!(tokens, async {
+        matrix.record(Guard::PasswordHash, hashes::row(&site, [site.edge(), &other]).await);
+        let (alone, in_space) = join!(reuse::row(&site, &other, false), reuse::row(&site, &with_space, true));
+        matrix.record(Guard::ReusedName, alone);
+        matrix.record(Guard::ReusedNameInSpace, in_space);
+    });
+    site.finish(matrix);
+}
+
 pub(crate) async fn outages(matrix: &Matrix) {
-    let site = Site::start(Options { has_link: true, ..Options::default() }).await;
+    let site = Site::start(Options { has_link: true, has_client_ca: true, ..Options::default() }).await;
+    matrix.record(Guard::FailedLookup, failed_lookup::row(&site).await);
     let other = site.start_edge("").await;
     let edges = [site.edge(), &other];
     matrix.record(Guard::RevocationWhileLinkIsDown, outage::row(&site, edges, async || {}).await);

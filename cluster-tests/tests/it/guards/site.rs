@@ -1,12 +1,16 @@
 //! The processes under test: one node with any number of edges and gateways, on a loopback address of their own.
 
 mod accounts;
+mod hashes;
+mod issuer;
 mod link;
 mod listed;
 mod registry;
 mod server;
 
 pub(crate) use accounts::Account;
+pub(crate) use hashes::HashFile;
+pub(crate) use issuer::{Issuer, SigningKey};
 pub(crate) use registry::{CredentialKind, Operator, REGION, record_path};
 pub(crate) use server::{Server, settings_of};
 
@@ -155,6 +159,16 @@ impl Site {
             .id()
     }
 
+    /// Returns the log of the first edge.
+    pub(crate) fn edge_log(&self) -> String {
+        let processes = self.processes.borrow();
+        processes
+            .iter()
+            .find(|process| process.name().starts_with("edge"))
+            .expect("the site has started")
+            .log()
+    }
+
     /// Sends a signal to all edges.
     pub(crate) fn signal_edges(&self, signal: Signal) {
         for edge in self.processes.borrow().iter().filter(|process| process.name().starts_with("edge")) {
@@ -182,14 +196,9 @@ impl Site {
     pub(crate) async fn ctl(&self, arguments: &[&str]) -> Result<String, String> {
         let _turn = self.turn().await;
         eventually(async || {
-            let mut command = tokio::process::Command::new(&binaries::build().node);
+            let mut command = tokio::process::Command::from(binaries::banyan());
             command.arg("ctl").args(arguments).args(["--node", &self.rpc.to_string()]);
-            let output = command
-                .env("BANYAN_PROFILE", "")
-                .kill_on_drop(true)
-                .output()
-                .await
-                .expect("the binary can be run");
+            let output = command.kill_on_drop(true).output().await.expect("the binary can be run");
             if !output.status.success() {
                 return Err(format!("ctl {arguments:?}: {}", String::from_utf8_lossy(&output.stderr).trim()));
             }
@@ -228,7 +237,7 @@ impl Site {
              admin = '{node_admin}'\nauthorities = {authorities:?}\nshards = 2\nplaintext = true\nkeys.kek = {kek:?}\n{}",
             self.options.node_settings
         );
-        let mut command = Command::new(&binaries::build().node);
+        let mut command = binaries::banyan();
         command.arg("node");
         self.run("node", command, &settings, *node_admin).await;
     }

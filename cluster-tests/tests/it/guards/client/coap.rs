@@ -7,6 +7,7 @@ use cluster_tests::coap::{Client, request};
 use serde_json::{Value as Json, json};
 use tokio::time::timeout;
 
+use super::failure::STALLED_HANDSHAKE;
 use super::{Endpoint, Failure, Login, Reason, Target, Value, etsi, onem2m};
 use crate::guards::columns::{AccessMethod, Transport};
 
@@ -35,7 +36,7 @@ impl Coap {
             (Transport::Dtls, Login::Key { identity, key }) => {
                 let handshake =
                     timeout(HANDSHAKE_TIMEOUT, Client::dtls(source, address, identity, key)).await;
-                handshake.map_err(|_| Failure::new(Reason::Denied, "the handshake does not complete"))??
+                handshake.map_err(|_| Failure::new(Reason::Denied, STALLED_HANDSHAKE))??
             }
             (Transport::Dtls, Login::Certificate { pem, .. }) => {
                 Client::dtls_with_certificate(source, address, pem).await?

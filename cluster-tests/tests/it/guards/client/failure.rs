@@ -4,6 +4,8 @@ use std::{fmt, io};
 
 use cluster_tests::http;
 
+pub(super) const STALLED_HANDSHAKE: &str = "the handshake does not complete";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reason {
     /// 400.
@@ -37,6 +39,11 @@ pub(crate) struct Failure {
 impl Failure {
     pub(crate) fn new(reason: Reason, text: impl Into<String>) -> Failure {
         Failure { reason, text: text.into() }
+    }
+
+    /// Returns true if a handshake has failed without an alert that blames the credential.
+    pub(crate) fn is_unfinished_handshake(&self) -> bool {
+        [STALLED_HANDSHAKE, "InternalError", "internal error"].iter().any(|text| self.text.contains(text))
     }
 
     pub(super) fn malformed(what: &str, bytes: &[u8]) -> Failure {

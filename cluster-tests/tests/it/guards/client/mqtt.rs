@@ -13,11 +13,14 @@ use super::{Endpoint, Failure, Login, Reason, Target, Value, shortened, websocke
 use crate::guards::columns::AccessMethod;
 
 const DISCONNECT: u8 = 0xe0;
+const CLEAN_START: u8 = 0x02;
 const CONTENT_TYPE: u8 = 3;
+const SESSION_EXPIRY: u8 = 0x11;
 
 pub(super) struct Mqtt {
     endpoint: Endpoint,
     client_id: String,
+    pub(super) is_session_present: bool,
     stream: Box<dyn Stream>,
     /// Received bytes of incomplete WebSocket frames.
     frames: Vec<u8>,
@@ -34,19 +37,23 @@ impl Mqtt {
         if endpoint.column.is_websocket() {
             websocket::handshake(&mut stream, &endpoint, "mqtt", "").await?;
         }
-        let client_id = format!("{:x}", rand::random::<u64>());
-        // The flags request a clean start, and announce the user and the password.
+        let client_id = endpoint.session.clone().unwrap_or_else(|| format!("{:x}", rand::random::<u64>()));
+        // The flags announce the user and the password.
         let (flags, fields): (u8, &[&str]) = match &endpoint.login {
-            Login::Token(token) => (0xc2, &[&client_id, "token", token]),
-            Login::Password { user, password } => (0xc2, &[&client_id, user, password]),
-            Login::Certificate { .. } => (0x02, &[&client_id]),
+            Login::Token(token) => (0xc0, &[&client_id, "token", token]),
+            Login::Password { user, password } => (0xc0, &[&client_id, user, password]),
+            Login::Certificate { .. } => (0, &[&client_id]),
             login => unreachable!("MQTT has no {login:?}"),
         };
-        // Version 5; no keep-alive; no properties.
-        let connect = connect_packet(&[5, flags, 0, 0, 0], fields);
+        // Version 5; no keep-alive; a persistent session lasts for 65,536 seconds.
+        let connect = match endpoint.session {
+            Some(_) => connect_packet(&[5, flags, 0, 0, 5, SESSION_EXPIRY, 0, 1, 0, 0], fields),
+            None => connect_packet(&[5, flags | CLEAN_START, 0, 0, 0], fields),
+        };
         let mut mqtt = Mqtt {
             endpoint,
             client_id,
+            is_session_present: false,
             stream,
             frames: Vec::new(),
             input: Vec::new(),
@@ -55,6 +62,7 @@ impl Mqtt {
         };
         let response = mqtt.exchange(connect, CONNACK).await?;
         check("CONNACK", response.get(1), &response)?;
+        mqtt.is_session_present = response[0] == 1;
         Ok(mqtt)
     }
 

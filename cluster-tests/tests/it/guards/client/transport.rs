@@ -67,6 +67,8 @@ pub(crate) struct Endpoint {
     pub(crate) is_open: bool,
     /// Keeps the kernel's buffers small, so that unread output stays in the server.
     pub(crate) has_small_buffers: bool,
+    /// The client ID of a persistent MQTT session. Without one, the session ends with its connection.
+    pub(crate) session: Option<String>,
 }
 
 impl Endpoint {

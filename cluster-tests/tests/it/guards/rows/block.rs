@@ -30,7 +30,7 @@ pub(super) async fn in_cluster(site: &Site, edges: [&Server; 2], column: Column)
     .map(drop)
 }
 
-async fn check(site: &Site, edge: &Server, other: &Server, account: Account) -> Cell {
+pub(super) async fn check(site: &Site, edge: &Server, other: &Server, account: Account) -> Cell {
     site.register(&account).await?;
     let trial = Trial::open(site, edge, account.clone()).await?;
     site.change_device(Operator::Http(other), "block", &account).await?;

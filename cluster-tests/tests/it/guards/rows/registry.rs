@@ -60,27 +60,35 @@ pub(super) async fn rows(matrix: &Matrix, site: &Site, edges: [&Server; 2]) {
     }
 }
 
+/// Exempts the columns whose clients cannot be imported into the registry.
+pub(super) fn has_devices(column: Column) -> Cell {
+    exempt(column.is_gateway(), "`banyan ctl` does not connect to a gateway")?;
+    exempt(column.way == AccessMethod::Mcc, "a CSE has no device record")?;
+    exempt(column.is_mid(), "mId authenticates with root keys, M2M node certificates or addresses")?;
+    exempt(column.authenticates_by_address(), "the credential is a source address in the settings")
+}
+
+/// A run of `banyan ctl` costs far more than an HTTP request, so only one operation of each protocol uses it.
+pub(super) fn uses_ctl(column: Column) -> bool {
+    column.is_managed_device()
+        || matches!(
+            column.way,
+            AccessMethod::Events | AccessMethod::MqttSubscribe | AccessMethod::CoapObserve
+        )
+}
+
 impl<'a> Fleet<'a> {
     /// Creates a device for each kind of credential that the column accepts.
     fn new(site: &Site, [first, second]: [&'a Server; 2], column: Column) -> Result<Fleet<'a>, Verdict> {
-        exempt(column.is_gateway(), "`banyan ctl` does not connect to a gateway")?;
-        exempt(column.way == AccessMethod::Mcc, "a CSE has no device record; the next rows block it")?;
-        exempt(column.is_mid(), "mId authenticates with root keys, M2M node certificates or addresses")?;
-        exempt(column.authenticates_by_address(), "the credential is a source address in the settings")?;
+        has_devices(column)?;
         let device = |kind, edge, operator| Device {
             kind,
             account: site.factory_account(column, kind),
             edge,
             operator,
         };
-        // A run of `banyan ctl` costs far more than an HTTP request, so only one operation of each protocol uses it. The
-        // requests go to the edge that the device does not use.
-        let uses_ctl = column.is_managed_device()
-            || matches!(
-                column.way,
-                AccessMethod::Events | AccessMethod::MqttSubscribe | AccessMethod::CoapObserve
-            );
-        let operator = if uses_ctl { Operator::Ctl } else { Operator::Http(second) };
+        // The requests go to the edge that the device does not use.
+        let operator = if uses_ctl(column) { Operator::Ctl } else { Operator::Http(second) };
         let mut devices = vec![
             device(CredentialKind::Secret, first, operator),
             device(CredentialKind::SecretWithUser, second, Operator::Http(first)),

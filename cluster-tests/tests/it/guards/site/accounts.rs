@@ -143,6 +143,13 @@ impl Site {
         Ok(account)
     }
 
+    /// Creates an application for which Banyan stores no credential.
+    pub(crate) async fn application(&self, column: Column) -> Result<Account, String> {
+        let account = Account::new(column, format!("/m2m/applications/Capp{}", next_number()));
+        self.create_resources(&account).await?;
+        Ok(account)
+    }
+
     /// Creates the token of a CSE that has not registered.
     pub(crate) async fn unregistered_cse(&self, column: Column) -> Result<Account, Verdict> {
         let account = Account::new(column, format!("/m2m/scls/cse{}", next_number()));

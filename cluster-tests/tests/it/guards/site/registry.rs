@@ -33,6 +33,13 @@ pub(crate) enum Operator<'a> {
     Http(&'a Server),
 }
 
+impl Account {
+    /// Returns the account with another random password or pre-shared key.
+    pub(crate) fn with_new_secret(&self) -> Account {
+        self.with_login(new_secret(self.column, self.name().to_owned()))
+    }
+}
+
 impl Site {
     /// Returns an account for [`Site::import`]. The cluster does not know the account yet.
     pub(crate) fn factory_account(&self, column: Column, kind: CredentialKind) -> Account {
@@ -134,7 +141,7 @@ impl Site {
     }
 
     /// Writes a new file in the site's directory, and returns its path.
-    fn write_file(&self, text: &str) -> String {
+    pub(super) fn write_file(&self, text: &str) -> String {
         let mut file = tempfile::NamedTempFile::new_in(&self.directory).expect("the directory is writable");
         file.write_all(text.as_bytes()).expect("the file is writable");
         file.keep().expect("the file can be kept").1.display().to_string()

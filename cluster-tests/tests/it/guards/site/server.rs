@@ -9,6 +9,7 @@ use banyan_net::tls::{self, ClientConfig};
 use cluster_tests::binaries;
 use cluster_tests::cluster::free_ports;
 use cluster_tests::device::Device;
+use cluster_tests::metrics::Metrics;
 use serde_json::Value as Json;
 use tokio::sync::Semaphore;
 
@@ -83,7 +84,7 @@ impl Site {
         if !server.is_open {
             settings += &self.listed.credentials();
         }
-        let mut command = Command::new(&binaries::build().node);
+        let mut command = binaries::banyan();
         command.arg("gateway");
         self.run("gateway", command, &settings, server.addresses["admin"]).await;
     }
@@ -133,6 +134,7 @@ impl Server {
             origin: None,
             is_open: self.is_open,
             has_small_buffers: false,
+            session: None,
         }
     }
 
@@ -199,6 +201,11 @@ impl Server {
             return Err(failure(format!("{} {}", reply.status, reply.text())));
         }
         Ok(reply.body)
+    }
+
+    pub(crate) async fn metrics(&self) -> Metrics {
+        let admin = self.addresses["admin"].to_string();
+        eventually(async || Metrics::read(&admin).await).await.expect("the server has metrics")
     }
 
     fn listener_settings(&self) -> String {
