@@ -53,14 +53,23 @@ edge:
   devices.wake_password: 0.3.0
   devices.wake_user: 0.3.0
   egress.reach=private: 0.3.0
+  issuers.application_claim: 0.5.0
+  issuers.audience: 0.5.0
+  issuers.ca: 0.5.0
+  issuers.issuer: 0.5.0
+  issuers.keys_file: 0.5.0
   limits.identity_watches_max: 0.4.0
   limits.streams_max: 0.3.0
   mid.links: 0.2.0
   mqtt.age_days_max: 0.4.0
+  mqtt.certificate_decides: 0.5.0
   mqtt.drop_overtaken: 0.5.0
+  mqtt.emqx_topics: 0.5.0
   mqtt.ignored_topics: 0.3.0
   mqtt.in_flight_max: 0.3.0
   mqtt.keep.age_days_max: 0.4.0
+  mqtt.keep.age_seconds_max: 0.5.0
+  mqtt.keep.bytes_max: 0.5.0
   mqtt.keep.instances_max: 0.4.0
   mqtt.keep.readings: 0.4.0
   mqtt.keep.topics: 0.4.0
@@ -69,6 +78,9 @@ edge:
   mqtt.packet_bytes_max: 0.3.0
   mqtt.proxy_protocol: 0.3.0
   mqtt.proxy_protocol_tls_only: 0.4.0
+  mqtt.queue_bytes_max: 0.5.0
+  mqtt.queue_messages_max: 0.5.0
+  mqtt.session_days_max: 0.5.0
   mqtt.spaces.acl: 0.4.0
   mqtt.spaces.acl_file: 0.4.0
   mqtt.spaces.members: 0.4.0
@@ -78,14 +90,18 @@ edge:
   mqtt.subscriptions_max: 0.3.0
   mqtt.topics.from: 0.3.0
   mqtt.topics.to: 0.3.0
+  onem2m.accept_unknown_cnd: 0.5.0
   onem2m.any_descendants: 0.4.0
   onem2m.enabled: 0.3.0
   onem2m.id: 0.3.0
+  onem2m.legacy_release_3: 0.5.0
   onem2m.name: 0.3.0
   onem2m.own_names: 0.4.0
   onem2m.provider: 0.4.0
   onem2m.reveal_resources: 0.4.0
+  onem2m.single_level_topics: 0.5.0
   onem2m.without_rights: 0.3.0
   plain_forms: 0.3.0
   text_content: 0.2.0
   tls.client_certificate_optional: 0.4.0
+  version_1_certificates: 0.5.0

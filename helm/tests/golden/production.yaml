@@ -220,6 +220,7 @@ data:
 
     [limits]
     bodies_bytes_max = 134217728
+    identity_watches_max = 200000
 
     [mid]
     links = "own"
@@ -227,6 +228,9 @@ data:
     [mqtt]
     age_days_max = 90
     drop_overtaken = false
+    emqx_topics = true
+    queue_messages_max = 1000
+    subscriptions_max = 10000
 
     [node_tls]
     ca = "/etc/banyan/tls/ca.crt"
@@ -313,7 +317,7 @@ spec:
   template:
     metadata:
       annotations:
-        checksum/config: a6c1e3df09f71e55578c22c0ef292e815ec6ab6274527f0b5b628915536e85de
+        checksum/config: c50952cbbb1300731dc9872302b7ad4f22022ace78a7382515f2274edbe6e3fc
       labels:
         app.kubernetes.io/component: edge
         app.kubernetes.io/instance: banyan

@@ -102,7 +102,8 @@ fn run(issuer: Issuer, further: &str, check: impl AsyncFnOnce(&Test)) {
     beside(Duration::from_secs(300), || async {
         let edge_settings = format!("issuers = [{}]", issuer.entry(further));
         let site = Site::start(Options { edge_settings, ..Options::default() }).await;
-        let account = site.application(Column::first(Role::Edge, AccessMethod::Http)).await.unwrap();
+        let account =
+            site.application(Column::first(Role::Edge, AccessMethod::Http)).await.expect("an account");
         let test = Test { site, issuer, account };
         Box::pin(check(&test)).await;
         let matrix = Matrix::default();
@@ -119,8 +120,8 @@ impl Test {
     /// Returns a token with valid claims, except for the changed ones. A change to `null` removes the claim.
     fn token(&self, key: SigningKey, changes: &Json) -> Login {
         let mut claims = self.claims();
-        let members = claims.as_object_mut().unwrap();
-        members.extend(changes.as_object().unwrap().clone());
+        let members = claims.as_object_mut().expect("an object");
+        members.extend(changes.as_object().expect("an object").clone());
         members.retain(|_, value| !value.is_null());
         self.issuer.sign(key, &claims)
     }

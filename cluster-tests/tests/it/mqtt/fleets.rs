@@ -160,12 +160,13 @@ fn the_registry_and_a_changed_acl_apply_to_the_members_of_a_space() {
 
 async fn ctl(cluster: &Cluster, line: &str) -> Value {
     let words: Vec<&str> = line.split(' ').chain(["-o", "json"]).collect();
-    serde_json::from_str(&cluster.ctl(&words, 0).await.unwrap()).unwrap()
+    serde_json::from_str(&cluster.ctl(&words, 0).await.expect("the command succeeds")).expect("JSON")
 }
 
 async fn import(cluster: &Cluster, name: &str, password: &str, options: &str) -> Value {
     let file = cluster.folder().join(format!("{name}.csv"));
-    fs::write(&file, format!("name,protocol,password\n{name},mqtt,{password}\n")).unwrap();
+    fs::write(&file, format!("name,protocol,password\n{name},mqtt,{password}\n"))
+        .expect("the file is writable");
     ctl(cluster, &format!("device import {}{options}", file.display())).await
 }
 

@@ -64,7 +64,8 @@ async fn a_message_outlasts_its_maximum_age(cluster: &Cluster) {
     })
     .await;
     session.open(cluster.mqtt(1)).await.expect_only(&["door/camera image"]).await;
-    let reply = cluster.device("/m2m").request("GET", &container("door/camera"), &[], &[]).await.unwrap();
+    let reply =
+        cluster.device("/m2m").request("GET", &container("door/camera"), &[], &[]).await.expect("a response");
     assert!(reply.text().contains("2000000"), "{}", reply.text());
 }
 
@@ -72,7 +73,7 @@ async fn an_overflow_is_counted(cluster: &Cluster) {
     let session = offline_subscriber(cluster, "late", "pump/debug").await;
     Connect::new("pump").open(cluster.mqtt(0)).await.publish_all(0, &numbered("pump/debug", 0..300)).await;
     session.open(cluster.mqtt(1)).await.expect_only(&numbered("pump/debug", 50..300)).await;
-    let metrics = Metrics::read(&cluster.edge_admins()[1]).await.unwrap();
+    let metrics = Metrics::read(&cluster.edge_admins()[1]).await.expect("metrics");
     assert_eq!(metrics.sum("banyan_edge_mqtt_queue_overflows_total"), Some(1.0));
 }
 

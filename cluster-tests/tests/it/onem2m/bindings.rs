@@ -240,13 +240,13 @@ fn mqtt_notifications_wait_for_their_receiver_across_edges_and_a_leader_kill() {
         let mut owner = Application::new(&cluster.edges()[0], "Cled");
         owner.create("cse-in", 2, &ae("led")).await.expect("a response").expect(2001);
         owner.create("Cled", 3, &json!({ "m2m:cnt": { "rn": "c" } })).await.expect("a response").expect(2001);
-        let targets = json!(["mqtt://localhost/made-up?ct=json", "Cled"]);
+        let targets = json!(["mqtt://localhost/made-up?ct=json", "mqtt://localhost/plain", "Cled"]);
         let subscription = json!({ "m2m:sub": { "enc": { "net": [3] }, "nu": targets } });
         owner.create("cse-in/led/c", 23, &subscription).await.expect("a response").expect(2001);
         store(&mut owner, "cse-in/led/c", "before anyone listens").await;
         let next = async |connection: &mut Connection, value: &str| {
             let mut topics = Vec::new();
-            while topics.len() < 2 {
+            while topics.len() < 3 {
                 let (topic, notification) = receive(connection).await;
                 // Delivery is at least once.
                 if value_in(&notification) == value && !topics.contains(&topic) {
@@ -254,7 +254,10 @@ fn mqtt_notifications_wait_for_their_receiver_across_edges_and_a_leader_kill() {
                 }
             }
             topics.sort();
-            assert_eq!(topics, ["/oneM2M/req/id-in/Cled/json", "/oneM2M/req/id-in/made-up/json"]);
+            assert_eq!(
+                topics,
+                ["Cled", "made-up", "plain"].map(|name| format!("/oneM2M/req/id-in/{name}/json"))
+            );
         };
         let mut device = connect(&cluster, 1, "device").await;
         device.subscribe("/oneM2M/req/+/+/json", QoS::AtLeastOnce).await.expect("a SUBACK");
@@ -366,7 +369,8 @@ fn an_mqtt_client_speaks_and_listens_only_for_itself() {
 #[test]
 fn the_path_of_an_mqtt_target_is_a_topic_of_the_subscriber() {
     beside(LIMIT, || async {
-        let cluster = cluster(Config { tokens: true, ..config() }).await;
+        let onem2m_settings = "single_level_topics = true\n";
+        let cluster = cluster(Config { tokens: true, onem2m_settings, ..config() }).await;
         let log_in = async |id: &str, edge| {
             let output = cluster.ctl(&["token", "create", "--for", id], 0).await.expect("a token is created");
             let token = output.split_whitespace().find(|word| word.starts_with("bny_")).expect("a token");

@@ -105,15 +105,19 @@ fn a_mosquitto_installation_moves_without_changes_to_its_clients() {
 
 fn broker(directory: &Path, name: &str, settings: &str) -> Process {
     let file = format!("{name}.conf");
-    fs::write(directory.join(&file), format!("user root\n{settings}\n")).unwrap();
+    fs::write(directory.join(&file), format!("user root\n{settings}\n")).expect("the file is writable");
     let mut command = Command::new("sh");
     command.args(["-c", &format!("cd {directory:?} && exec mosquitto -c {file}")]);
-    Process::start(name, command, directory).unwrap()
+    Process::start(name, command, directory).expect("Mosquitto starts")
 }
 
 fn run(directory: &Path, line: &str) -> Output {
     let mut words = line.split(' ');
-    Command::new(words.next().unwrap()).args(words).current_dir(directory).output().unwrap()
+    Command::new(words.next().expect("a program"))
+        .args(words)
+        .current_dir(directory)
+        .output()
+        .expect("the program starts")
 }
 
 /// Runs the clients of the installation. Those with certificates use `certificate_port`.
@@ -128,8 +132,8 @@ async fn run_clients(directory: &Path, host: &str, certificate_port: u16) {
     for plug in ["plug1", "plug2"] {
         assert!(succeeds(&format!("{publish} -u {plug} -P secret-of-{plug} -t tele/{plug}/t -m 1")));
     }
-    let passwords = fs::read_to_string(directory.join("passwords")).unwrap();
-    let hash = passwords.lines().find_map(|line| line.strip_prefix("plug1:")).unwrap();
+    let passwords = fs::read_to_string(directory.join("passwords")).expect("the file is readable");
+    let hash = passwords.lines().find_map(|line| line.strip_prefix("plug1:")).expect("a line for plug1");
     for password in [hash, "secret-of-plug2"] {
         assert!(!succeeds(&format!("{publish} -u plug1 -P {password} -t tele/plug1/t -m wrong")));
     }
@@ -155,7 +159,7 @@ async fn run_clients(directory: &Path, host: &str, certificate_port: u16) {
     let local = format!("mosquitto_pub -h {host} -p 1884 -q 1 -r -t tele/site/t -m 1");
     eventually(TIMEOUT, async || succeeds(&local).then_some(()).ok_or("the bridge does not listen")).await;
 
-    let received = String::from_utf8(run(directory, &format!("{home} -C 5 -W 60")).stdout).unwrap();
+    let received = String::from_utf8(run(directory, &format!("{home} -C 5 -W 60")).stdout).expect("UTF-8");
     let mut received: Vec<&str> = received.lines().collect();
     received.sort_unstable();
     assert_eq!(

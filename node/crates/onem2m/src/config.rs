@@ -35,6 +35,8 @@ pub struct OneM2m {
     /// Treat requests of release 3 as those of legacy clients, and accept their subscriptions even if a URL does not respond
     /// to the verification request. For fleets that were written for Mobius. Default false.
     pub legacy_release_3: bool,
+    /// Publish a notification for `mqtt://HOST/NAME` on the topic `NAME`, unless that is the ID of an AE. Default false.
+    pub single_level_topics: bool,
 }
 
 impl Default for OneM2m {
@@ -50,6 +52,7 @@ impl Default for OneM2m {
             without_rights: false,
             accept_unknown_cnd: false,
             legacy_release_3: false,
+            single_level_topics: false,
         }
     }
 }

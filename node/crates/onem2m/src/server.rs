@@ -110,6 +110,8 @@ struct Cse {
     accepts_unknown_cnd: bool,
     /// The setting `onem2m.legacy_release_3`.
     has_legacy_release_3: bool,
+    /// The setting `onem2m.single_level_topics`.
+    has_single_level_topics: bool,
 }
 
 /// A oneM2M request that is being processed.
@@ -153,6 +155,7 @@ impl Cse {
             is_without_rights: settings.without_rights,
             accepts_unknown_cnd: settings.accept_unknown_cnd,
             has_legacy_release_3: settings.legacy_release_3,
+            has_single_level_topics: settings.single_level_topics,
         }
     }
 

@@ -35,12 +35,13 @@ const RECEIVER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Returns the topic of a resolved target; `None` for any other target.
 pub(super) fn topic_of(target: &str) -> Option<String> {
     let encoded = serialization::split_target(target).0.strip_prefix(MQTT_TARGET)?.strip_prefix(TOPIC)?;
-    percent::decode(encoded, false).map(Into::into)
+    percent::decode(encoded, false)
 }
 
 impl Call {
-    /// Resolves an `mqtt:` URL whose path is a topic; `None` if the path is the name of a receiver. One level is such a name if
-    /// it is the ID of an AE, or if the client follows the convention of Mobius, which includes the parameter `ct`.
+    /// Resolves an `mqtt:` URL whose path is a topic; `None` if the path is the name of a receiver. One level is such a name
+    /// unless `onem2m.single_level_topics` is set. Even then it is one if it is the ID of an AE, or if the client follows the
+    /// convention of Mobius, which includes the parameter `ct`.
     pub(super) async fn topic_target(
         &self,
         attribute: &str,
@@ -49,14 +50,15 @@ impl Call {
     ) -> Result<Option<String>, OneM2mResponse> {
         let cse = &self.cse;
         let path = url.splitn(4, '/').nth(3).filter(|path| !path.contains(['?', '#'])).unwrap_or_default();
-        let topic: String = percent::decode(path, false).unwrap_or_else(|| path.into()).into();
+        let topic = percent::decode(path, false).unwrap_or_else(|| path.to_owned());
         if topic.trim_matches('/').is_empty() || mqtt::is_binding_topic(&topic) || !cse.has_topics_and_sizes()
         {
             return Ok(None);
         }
         let is_name = mqtt::is_receiver(topic.trim_matches('/'));
         if is_name
-            && (self.parameters.is_old
+            && (!cse.has_single_level_topics
+                || self.parameters.is_old
                 || has_ct
                 || path != topic.trim_matches('/')
                 || self.names_application(path).await?)
