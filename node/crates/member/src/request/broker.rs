@@ -98,7 +98,8 @@ impl RequestRouter {
             let mut created = Vec::new();
             let outcome = router.create_containers(&mut routed, missing, &mut created).await;
             routed.mark_removable(created);
-            let mark = banyan_model::internal::partition_mark(routed.subtree.clone());
+            let changes = banyan_model::internal::partition_mark();
+            let mark = banyan_model::Operation::Patch { path: routed.subtree.clone(), changes };
             if needs_mark
                 && outcome.is_ok()
                 && let Err(error) = routed.shard.operate(mark).await

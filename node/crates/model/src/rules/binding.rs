@@ -5,7 +5,7 @@
 //! without a binding accepts every resource.
 
 use crate::{
-    Body, Entity, Method, Path, Representation, RequestPrimitive, Scl, Timestamp, Value, admit::Target,
+    Body, Entity, Method, Path, Representation, RequestPrimitive, Scl, Timestamp, Value,
     group::MEMBERS_CONTENT, onem2m::extra, record::Resource, uplink::is_container_contact,
     value::NamedReference,
 };
@@ -109,15 +109,13 @@ pub fn target_path(scl: &Scl, uri: &str) -> Option<Path> {
     Some(Path::from_segments(segments[..length].to_vec())).filter(Path::is_sound)
 }
 
-/// Returns the resources to which an authorized request would store references.
-pub fn referenced_by(scl: &Scl, request: &RequestPrimitive, target: &Target) -> BTreeSet<Path> {
+/// Returns the resources to which an authorized request would store references. `attribute` is the one that it addresses.
+pub fn referenced_by(scl: &Scl, request: &RequestPrimitive, attribute: Option<&str>) -> BTreeSet<Path> {
     let mut uris = Vec::new();
-    match (&request.body, target) {
+    match (&request.body, attribute) {
         _ if !matches!(request.method, Method::Create | Method::Update) => {}
         (Body::Representation(resource), _) => uris = references(resource),
-        (Body::Attribute { value, .. }, Target::Attribute { attribute, .. }) => {
-            add_references(attribute, value, &mut uris)
-        }
+        (Body::Attribute { value, .. }, Some(attribute)) => add_references(attribute, value, &mut uris),
         _ => {}
     }
     uris.into_iter().filter_map(|uri| target_path(scl, uri)).collect()

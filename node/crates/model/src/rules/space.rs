@@ -2,15 +2,13 @@
 //!
 //! Only the edges know the spaces, so a partition's leader marks its application when the first message arrives.
 
-use crate::{
-    Entity, Operation, Path, Representation, ResourceType, TreeView, Value, onem2m::extra, tree::Tree,
-};
+use crate::{Entity, Path, Representation, ResourceType, TreeView, Value, onem2m::extra, tree::Tree};
 
-/// Returns the operation that marks an application as a partition. It needs the feature `access-context`.
-pub fn partition_mark(application: Path) -> Operation {
+/// Returns the changes that mark an application as a partition. They need the feature `access-context`.
+pub fn partition_mark() -> Representation {
     let mut changes = Representation::new(ResourceType::Application);
     changes.set(extra::IS_PARTITION, Value::Bool(true));
-    Operation::Patch { path: application, changes }
+    changes
 }
 
 /// Returns true if an application is marked as a partition.

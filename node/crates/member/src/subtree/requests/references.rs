@@ -26,7 +26,11 @@ pub(super) fn targets(
     leases: &Leases,
     since: Instant,
 ) -> Result<Result<Vec<BoundTarget>, Vec<Source>>, ViewError> {
-    let paths = referenced_by(&shard.scl, request, target);
+    let attribute = match target {
+        Target::Attribute { attribute, .. } => Some(&**attribute),
+        _ => None,
+    };
+    let paths = referenced_by(&shard.scl, request, attribute);
     if paths.is_empty() || !shard.group.uses_later(LaterFeature::BoundReferences) {
         return Ok(Ok(Vec::new()));
     }
