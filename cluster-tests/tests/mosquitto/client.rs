@@ -78,8 +78,8 @@ pub(crate) struct Client {
     early: VecDeque<Publish>,
     /// The packet identifiers of such messages on any connection. Their DUP flag does not count.
     early_ids: HashSet<u16>,
-    /// The messages of a shared subscription that a stuck member has received.
-    pub(crate) withheld: Vec<(Lane, Message)>,
+    /// The unacknowledged messages of a shared subscription that a stuck member has received, by packet identifier.
+    pub(crate) withheld: HashMap<u16, (Lane, Message)>,
     own_aliases: HashMap<u16, String>,
     server_aliases: HashMap<u32, String>,
     /// The shared subscriptions with their identifiers.
@@ -111,7 +111,7 @@ impl Client {
             in_flight: Vec::new(),
             early: VecDeque::new(),
             early_ids: HashSet::new(),
-            withheld: Vec::new(),
+            withheld: HashMap::new(),
             own_aliases: HashMap::new(),
             server_aliases: HashMap::new(),
             groups: Vec::new(),
@@ -306,6 +306,7 @@ impl Client {
             self.in_flight[index].next = Kind::Pubrel;
         } else {
             self.in_flight.remove(index);
+            self.withheld.remove(&id);
         }
     }
 
@@ -454,7 +455,7 @@ impl Client {
         if matches!(lane, Lane::Group(_)) && message.qos > 0 {
             let copy = (lane.clone(), message.clone());
             if self.profile.is_manual {
-                self.withheld.push(copy);
+                self.withheld.insert(id, copy);
             } else if let Some(index) = journal.orphans.iter().position(|orphan| *orphan == copy) {
                 journal.counts.note(Accepted::SharedRedelivery);
                 journal.orphans.remove(index);

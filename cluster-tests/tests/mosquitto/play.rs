@@ -419,7 +419,7 @@ impl<'a> Player<'a> {
         self.clients[client].ping();
         self.settle().await?;
         let connection = self.clients[client].connection.take().expect("the client has just been pinged");
-        let mut orphans = std::mem::take(&mut self.clients[client].withheld);
+        let mut orphans: Vec<_> = std::mem::take(&mut self.clients[client].withheld).into_values().collect();
         // A group ends with its last member.
         orphans.retain(|(lane, _)| self.clients.iter().any(|other| other.is_member(lane)));
         if !self.journal.is_mosquitto() {

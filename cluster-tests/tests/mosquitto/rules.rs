@@ -258,7 +258,7 @@ impl Session {
         self.profile.is_manual && self.subtree.is_some()
     }
 
-    /// Returns the only subscription of a stuck member: a client in a group that never acknowledges a message.
+    /// Returns the only subscription of a stuck member: a client in a group that withholds its acknowledgements.
     fn stuck_filter(&self) -> Option<&Filter> {
         self.filters.iter().find(|filter| self.profile.is_manual && filter.is_shared())
     }
@@ -268,6 +268,12 @@ impl Session {
     }
 
     fn receive(&mut self, message: &Message, is_own: bool) -> Option<()> {
+        if self.profile.can_block()
+            && self.stuck_filter().is_some_and(|filter| filter.matches(&message.topic))
+        {
+            // Each shard fills the window of a member. The surplus waits for that member, as all its messages do in Mosquitto.
+            self.receive_in_order(&message.topic)?;
+        }
         let applies = |filter: &&Filter| !filter.is_shared() && filter.matches(&message.topic);
         let filters = self.filters.iter().filter(applies);
         let filters: Vec<&Filter> = filters.filter(|filter| !(filter.no_local && is_own)).collect();
