@@ -44,6 +44,16 @@ fn known_keys_work_during_an_outage_of_the_issuer() {
 
 #[test]
 #[ignore = "gate"]
+fn keys_from_a_server_with_an_untrusted_certificate_are_not_used() {
+    let (Some(issuer), Some(other)) = (Issuer::start(&[EC]), Issuer::start(&[])) else { return };
+    run(issuer, &other.trust(), async |test| {
+        test.is_logged("failed to load the keys of a JWT issuer", "certificate").await;
+        test.rejects(test.token(EC, &json!({})), Reason::Busy, "unavailable", "cannot be fetched").await;
+    });
+}
+
+#[test]
+#[ignore = "gate"]
 fn an_invalid_token_is_rejected_with_its_reason() {
     with_issuer(&[RSA, EC], async |test| {
         test.accepts(EC).await;
@@ -94,7 +104,8 @@ struct Test {
 
 fn with_issuer(keys: &[SigningKey], check: impl AsyncFnOnce(&Test)) {
     if let Some(issuer) = Issuer::start(keys) {
-        run(issuer, "", check);
+        let trust = issuer.trust();
+        run(issuer, &trust, check);
     }
 }
 

@@ -82,7 +82,8 @@ pub(crate) async fn registry(matrix: &Matrix) {
 
 pub(crate) async fn logins(matrix: &Matrix) {
     let issuer = Issuer::start(&[jwt::KEY]);
-    let settings: String = issuer.iter().map(|issuer| format!("issuers = [{}]", issuer.entry(""))).collect();
+    let settings: String =
+        issuer.iter().map(|issuer| format!("issuers = [{}]", issuer.entry(&issuer.trust()))).collect();
     let options = Options {
         has_gateway: true,
         edge_settings: settings.clone(),

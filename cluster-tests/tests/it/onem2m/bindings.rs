@@ -421,6 +421,31 @@ fn the_path_of_an_mqtt_target_is_a_topic_of_the_subscriber() {
     });
 }
 
+#[test]
+fn the_acl_of_a_space_applies_to_the_topic_of_an_mqtt_target() {
+    beside(LIMIT, || async {
+        let mqtt_settings =
+            "[[mqtt.spaces]]\nroot = 'site'\nmembers = ['Ca']\nacl = 'pattern readwrite alarms/%u'\n";
+        let cluster = cluster(Config { tokens: true, mqtt_settings, ..config() }).await;
+        let output = cluster.ctl(&["token", "create", "--for", "Ca"], 0).await.expect("a token is created");
+        let token = output.split_whitespace().find(|word| word.starts_with("bny_")).expect("a token");
+        let headers = format!("X-M2M-Origin: Ca\r\nX-M2M-RVI: 3\r\nAuthorization: Bearer {token}\r\n");
+        let mut owner = Application::with_headers(&cluster.edges()[0], headers);
+        owner.create("cse-in", 2, &ae("Ca")).await.expect("a response").expect(2001);
+        owner.create("Ca", 3, &json!({ "m2m:cnt": { "rn": "c" } })).await.expect("a response").expect(2001);
+        let mut listener = Connection::log_in(cluster.mqtt(1), "Ca", token).await.expect("a CONNACK");
+        listener.subscribe("alarms/Ca", QoS::AtLeastOnce).await.expect("a SUBACK");
+        for (topic, code) in [("alarms/Cb", 4103), ("alarms/Ca", 2001)] {
+            let subscription =
+                json!({ "m2m:sub": { "enc": { "net": [3] }, "nu": [format!("mqtt://broker/{topic}")] } });
+            owner.create("Ca/c", 23, &subscription).await.expect("a response").expect(code);
+        }
+        store(&mut owner, "Ca/c", "fire").await;
+        let (topic, notification) = receive(&mut listener).await;
+        assert_eq!((topic.as_str(), value_in(&notification)), ("alarms/Ca", "fire"));
+    });
+}
+
 struct WebSocket(WebSocketStream<TcpStream>);
 
 impl WebSocket {

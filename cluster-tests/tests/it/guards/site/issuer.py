@@ -1,9 +1,11 @@
 """An identity provider for the tests: signs tokens with PyJWT, and serves OpenID Connect discovery on the loopback.
 
-Prints its URL, and then responds to each line of JSON on standard input with one line.
+Takes the files of its TLS certificate and key as arguments. Prints its URL, and then responds to each line of JSON on standard input
+with one line.
 """
 
 import json
+import ssl
 import sys
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -47,7 +49,10 @@ class Handler(BaseHTTPRequestHandler):
 
 
 server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-url = f"http://127.0.0.1:{server.server_port}"
+context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+context.load_cert_chain(*sys.argv[1:])
+server.socket = context.wrap_socket(server.socket, server_side=True)
+url = f"https://localhost:{server.server_port}"
 threading.Thread(target=server.serve_forever, daemon=True).start()
 print(url, flush=True)
 for line in sys.stdin:

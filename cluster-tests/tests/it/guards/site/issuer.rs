@@ -6,6 +6,7 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
 use banyan_program::clock;
+use banyan_testkit::certificates::Factory;
 use banyan_testkit::skip;
 use serde_json::{Value as Json, json};
 
@@ -21,6 +22,7 @@ pub(crate) type SigningKey = (&'static str, &'static str);
 
 pub(crate) struct Issuer {
     url: String,
+    authority: Factory,
     process: RefCell<(Child, BufReader<ChildStdout>)>,
 }
 
@@ -33,10 +35,13 @@ impl Issuer {
             return None;
         }
         let mut command = Command::new(PYTHON);
-        command.args(["-c", include_str!("issuer.py")]).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let authority = Factory::new();
+        command.args(["-c", include_str!("issuer.py")]).args(authority.pair("edge"));
+        command.stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command.spawn().expect("Python can be started");
         let mut output = BufReader::new(child.stdout.take().expect("the output is a pipe"));
-        let issuer = Issuer { url: read_line(&mut output), process: RefCell::new((child, output)) };
+        let issuer =
+            Issuer { url: read_line(&mut output), authority, process: RefCell::new((child, output)) };
         issuer.publish(keys);
         Some(issuer)
     }
@@ -44,6 +49,11 @@ impl Issuer {
     /// Returns the issuer's entry in `issuers`, as an inline table. `further` starts with a comma.
     pub(crate) fn entry(&self, further: &str) -> String {
         format!("{{ issuer = '{}', audience = '{AUDIENCE}'{further} }}", self.url)
+    }
+
+    /// Returns the setting that trusts the issuer's TLS certificate, for [`Issuer::entry`].
+    pub(crate) fn trust(&self) -> String {
+        format!(", ca = {:?}", self.authority.path("ca.pem"))
     }
 
     /// Replaces the published keys, and returns them as a JSON Web Key Set.
