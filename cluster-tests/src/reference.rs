@@ -116,9 +116,14 @@ impl Installation {
             // Release 0.4.0 would reject these settings.
             for edge in &installation.edges {
                 edge.edit_settings(|settings| {
-                    let mqtt = settings["mqtt"].as_table_mut().expect("MQTT is enabled");
-                    for setting in ["drop_overtaken", "queue_messages_max", "emqx_topics"] {
-                        assert!(mqtt.remove(setting).is_some(), "{setting}");
+                    for (section, setting) in [
+                        ("mqtt", "drop_overtaken"),
+                        ("mqtt", "queue_messages_max"),
+                        ("mqtt", "emqx_topics"),
+                        ("onem2m", "single_level_topics"),
+                    ] {
+                        let section = settings[section].as_table_mut().expect("the protocol is enabled");
+                        assert!(section.remove(setting).is_some(), "{setting}");
                     }
                 });
             }
