@@ -17,11 +17,12 @@ pub use service::Service;
 use std::fs;
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
-use std::process::Output;
+use std::process::{Command, Output};
 use std::time::Duration;
 
 use tempfile::TempDir;
 
+use crate::archive::Archive;
 use crate::binaries::{self, Binaries};
 use crate::disk::Disk;
 use crate::fault::Signal;
@@ -48,6 +49,8 @@ pub struct Options {
     pub cluster_binaries: Option<Binaries>,
     /// Binaries of the gateway. Default: the current ones. See [`Installation::use_gateway_settings_of_0_4`].
     pub gateway_binaries: Option<Binaries>,
+    /// The location of the continuous backup. Default: the directory `archive`.
+    pub archive: Option<Archive>,
 }
 
 /// The processes and their files. Dropping the installation kills the processes.
@@ -64,6 +67,7 @@ pub struct Installation {
     /// The HTTPS servers that the edges and the gateway trust.
     pub contact: Contact,
     bootstraps: bool,
+    archive: Archive,
     /// Shifts the wall clock of the operator's commands.
     operator_shim: Disk,
     directory: TempDir,
@@ -92,8 +96,12 @@ impl Installation {
         let (network, reservation) = reserve_network();
         let hosts: Vec<String> = (1..=NODES).map(|member| format!("{network}.{member}")).collect();
         let cluster = options.cluster_binaries.as_ref().unwrap_or_else(|| binaries::build());
-        let member =
-            |role, host: &String| Service::new(role, host, cluster, &root.join("cluster").join(host), root);
+        let archive = options.archive.clone().unwrap_or_else(|| Archive::in_directory(&root.join("archive")));
+        let member = |role, host: &String| {
+            let mut service = Service::new(role, host, cluster, &root.join("cluster").join(host), root);
+            service.environment.clone_from(&archive.environment);
+            service
+        };
         let gateway = options.gateway_binaries.as_ref().unwrap_or_else(|| binaries::build());
         let installation = Installation {
             nodes: hosts.iter().map(|host| member("node", host)).collect(),
@@ -102,14 +110,16 @@ impl Installation {
             link: Link::open(&hosts[..EDGES]).await,
             contact: Contact::start(&root.join("contact-ca.pem")).await,
             bootstraps: options.bootstrap,
+            archive: archive.clone(),
             operator_shim: Disk::new(&root.join("operator"), root).expect("the shim compiles"),
             directory,
             _network: reservation,
         };
         installation.banyan(&format!(
             "init cluster --local --initial-members {} --enable gateways,mqtt,coap,devices,onem2m \
-             --backup archive --contact-ca contact-ca.pem --location-hook {}",
+             --backup {} --contact-ca contact-ca.pem --location-hook {}",
             hosts.join(","),
+            archive.place.display(),
             installation.contact.location_hook(),
         ));
         if options.cluster_binaries.is_some() {
@@ -129,6 +139,25 @@ impl Installation {
             }
         }
         installation
+    }
+
+    /// Runs `banyan init` for other machines, which get this installation's backup location, key-encryption key and contacts. The
+    /// nodes also get `settings`.
+    pub async fn init_copy(&self, settings: &str) -> Installation {
+        let copy =
+            Installation::init(Options { archive: Some(self.archive.clone()), ..Options::default() }).await;
+        let members = self.nodes.iter().zip(&copy.nodes).map(|pair| (pair, "kek"));
+        for ((own, other), name) in
+            members.chain(self.edges.iter().zip(&copy.edges).map(|pair| (pair, "edge.contact-ca.pem")))
+        {
+            fs::copy(own.file(name), other.file(name)).expect("`init` has written the file");
+        }
+        for node in &copy.nodes {
+            node.edit_settings(|all| {
+                all.extend(settings.parse::<toml::Table>().expect("the settings are TOML"))
+            });
+        }
+        copy
     }
 
     /// Starts all nodes and edges, and waits until they are ready.
@@ -186,13 +215,18 @@ impl Installation {
         self.directory.path().join(name)
     }
 
-    /// Runs `banyan` with the profile that `init` saved. Spaces separate the arguments.
-    pub fn try_banyan(&self, arguments: &str) -> Output {
+    /// Returns a command for `banyan` with the profile that `init` saved. Spaces separate the arguments.
+    pub fn command(&self, arguments: &str) -> Command {
         let mut command = binaries::banyan();
         command.args(arguments.split_whitespace()).current_dir(&self.directory);
         command.env("XDG_CONFIG_HOME", self.directory.path()).env_remove("BANYAN_PROFILE");
-        command.envs(self.operator_shim.environment());
-        command.output().expect("the binary can be run")
+        command.envs(self.operator_shim.environment()).envs(self.archive.environment.clone());
+        command
+    }
+
+    /// Runs an [`Installation::command`].
+    pub fn try_banyan(&self, arguments: &str) -> Output {
+        self.command(arguments).output().expect("the binary can be run")
     }
 
     /// Like [`Installation::try_banyan`], for a command that must succeed. Returns its standard output.

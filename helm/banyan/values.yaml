@@ -575,6 +575,11 @@ restore:
   place: ""
   # -- Time to which a continuous backup is restored, such as `"2026-12-01T09:41:00Z"`; empty: the latest time.
   until: ""
+  # -- Starts the restored cluster [read-only](../../docs/disaster-recovery.md#read-only-clusters), until `banyan ctl promote`. While
+  # this value is set, the job of `backup.enabled` is suspended.
+  readOnly: false
+  # -- ID of a [lost key-encryption key](../../docs/disaster-recovery.md#key-encryption-keys) that the backup needs.
+  lostKey: ""
 
 # == Export
 

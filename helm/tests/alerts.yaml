@@ -116,6 +116,19 @@ BanyanBackupLags:
   bad: {banyan_backup_lag_seconds: 10+60x12}
   # The snapshots after a split take three minutes.
   good: {banyan_backup_lag_seconds: 10x6 70 130 190 10x3}
+BanyanBackupUnrestorable:
+  after: 3m
+  bad: {banyan_backup_problems: 0 1x8}
+  good: {banyan_backup_problems: 0 0 1 0x6}
+BanyanBackupKeyMissing:
+  after: 3m
+  bad: {banyan_backup_missing_keys: 1x9}
+  good: {banyan_backup_missing_keys: 0x9}
+BanyanReadOnly:
+  after: 16m
+  bad: {banyan_read_only: 1x19}
+  # A planned move takes ten minutes.
+  good: {banyan_read_only: 0x6 1x10 0x3}
 BanyanBackupGap:
   after: 5m
   bad: {banyan_backup_gaps_total: 0 0 1x7}

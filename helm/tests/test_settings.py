@@ -40,6 +40,13 @@ def test_settings_are_known(program, name, objects):
     assert set(keys(settings)) <= set(reference.settings(program)) | MORE[program]
 
 
+def test_a_read_only_restore_makes_no_full_backups():
+    backup = {"enabled": True, "place": "s3://backups/scl"}
+    objects = render.render({"restore": {"place": "s3://backups/scl-log", "readOnly": True}, "backup": backup})
+    assert tomllib.loads(objects["ConfigMap/banyan-node"]["data"]["node.toml"])["restore_read_only"] is True
+    assert objects["CronJob/banyan-backup"]["spec"]["suspend"] is True
+
+
 def read_by(release, values):
     """The settings that are rendered for nodes and edges, and those of them that the release's programs would refuse."""
     objects = render.render(values)

@@ -84,6 +84,8 @@ CONTRADICTIONS = [
     ("edge.config.egress.reach", {"edge": {"config": {"egress": {"reach": "private"}}, "image": {"tag": "0.2.0"}}}),
     ("backup.place", {"backup": {"enabled": True}}),
     ("restore.place", {"restore": {"until": "2026-12-01T09:41:00Z"}}),
+    ("restore.place", {"restore": {"readOnly": True}}),
+    ("restore.readOnly", {"restore": {"place": "s3://backups/log", "readOnly": True}, "image": {"tag": "0.4.0"}}),
     ("backup.log", {"backup": {"log": "s3://backups/log"}, "node": {"enabled": False}}),
     ("backup.enabled", {"backup": {"enabled": True}, "node": {"enabled": False}}),
 ]

@@ -104,6 +104,7 @@ pub fn frame(state: &DirectoryState) -> DirectoryState {
         continues: false,
         merges: state.merges.clone(),
         merged_max: state.merged_max,
+        mode: state.mode,
     }
 }
 

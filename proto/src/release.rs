@@ -161,6 +161,9 @@ pub enum LaterFeature {
     /// permitted attributes in a response. Also the size of a flexContainer that includes its attribute names, and
     /// notification targets that are MQTT topics.
     AccessContext,
+    /// The read-only modes: `change_mode` in the metadata log, and the mode in the metadata. Also restores that forget the
+    /// packet IDs of MQTT publishers.
+    ReadOnly,
 }
 
 impl LaterFeature {
@@ -184,6 +187,7 @@ impl LaterFeature {
         LaterFeature::PasswordHashes,
         LaterFeature::BoundReferences,
         LaterFeature::AccessContext,
+        LaterFeature::ReadOnly,
     ];
 
     /// Returns the name under which the feature is stored, sent and shown.
@@ -207,6 +211,7 @@ impl LaterFeature {
             LaterFeature::PasswordHashes => "password-hashes",
             LaterFeature::BoundReferences => "bound-references",
             LaterFeature::AccessContext => "access-context",
+            LaterFeature::ReadOnly => "read-only",
         }
     }
 
@@ -230,7 +235,8 @@ impl LaterFeature {
             | LaterFeature::MqttQueues
             | LaterFeature::PasswordHashes
             | LaterFeature::BoundReferences
-            | LaterFeature::AccessContext => "0.5.0",
+            | LaterFeature::AccessContext
+            | LaterFeature::ReadOnly => "0.5.0",
         }
     }
 

@@ -87,6 +87,8 @@ pub struct Config {
     pub restore: Option<PathBuf>,
     /// The time to which `restore` is restored. Default: the latest.
     pub restore_until: Option<String>,
+    /// Starts the restored cluster read-only. Default: no.
+    pub restore_read_only: bool,
     /// Settings of the nodes' `[backup]` section. Default: none.
     pub backup: String,
     /// Settings of the nodes' `[storage]` section. Default: none.
@@ -148,6 +150,7 @@ impl Default for Config {
             mutual: None,
             restore: None,
             restore_until: None,
+            restore_read_only: false,
             backup: String::new(),
             storage: "",
             disks: false,

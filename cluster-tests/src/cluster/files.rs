@@ -187,6 +187,9 @@ fn node_config(
     if let Some(until) = &config.restore_until {
         text.insert_str(0, &format!("restore_until = {until:?}\n"));
     }
+    if config.restore_read_only {
+        text.insert_str(0, "restore_read_only = true\n");
+    }
     if !config.backup.is_empty() {
         text.push_str(&format!("\n[backup]\n{}\n", config.backup));
     }

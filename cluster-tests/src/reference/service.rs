@@ -23,6 +23,8 @@ pub struct Service {
     pub binaries: Binaries,
     /// The deliberate bug for the next start.
     pub planted: Option<String>,
+    /// The variables for the backup's store.
+    pub(super) environment: Vec<(&'static str, String)>,
     role: &'static str,
     directory: PathBuf,
     logs: PathBuf,
@@ -44,6 +46,7 @@ impl Service {
             host: host.to_owned(),
             binaries: binaries.clone(),
             planted: None,
+            environment: Vec::new(),
             role,
             directory: directory.to_owned(),
             logs: logs.to_owned(),
@@ -67,6 +70,7 @@ impl Service {
         assert!(self.process.is_none(), "{} is already running", self.name());
         let mut command = Command::new(&self.binaries.node);
         command.args([self.role, "--config"]).arg(self.settings_file()).envs(self.shim.environment());
+        command.envs(self.environment.clone());
         command.envs(self.planted.iter().map(|bug| ("BANYAN_PLANTED", bug)));
         self.process = Some(Process::start(&self.name(), command, &self.logs).expect("the binary starts"));
     }
@@ -80,6 +84,13 @@ impl Service {
             self.readiness().await
         })
         .await;
+    }
+
+    /// Waits until the process has exited by itself, and returns its exit code.
+    pub async fn wait_for_exit(&mut self) -> Option<i32> {
+        let mut process = self.process.take().expect("the service was started");
+        let exited = async || process.exit_status().expect("the process is a child").ok_or("still running");
+        eventually(TIMEOUT, exited).await.code()
     }
 
     /// Sends a signal, and waits until the process has exited. After SIGTERM, the exit status must be 0.

@@ -153,6 +153,27 @@ groups:
         annotations:
           summary: The continuous backup is {{ $value | humanizeDuration }} behind. Newer writes would be lost with the cluster.
           runbook: docs/runbooks.md#banyanbackuplags
+      - alert: BanyanBackupUnrestorable
+        expr: max by (namespace) (banyan_backup_problems) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: The current time cannot be restored from the continuous backup.
+          runbook: docs/runbooks.md#banyanbackupunrestorable
+      - alert: BanyanBackupKeyMissing
+        expr: max by (namespace) (banyan_backup_missing_keys) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: The continuous backup needs a key-encryption key that the nodes do not have.
+          runbook: docs/runbooks.md#banyanbackupkeymissing
+      - alert: BanyanReadOnly
+        expr: max by (namespace) (banyan_read_only) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The cluster is read-only, because it is restored, demoted or fenced.
+          runbook: docs/runbooks.md#banyanreadonly
       - alert: BanyanBackupGap
         expr: sum by (namespace) (increase(banyan_backup_gaps_total[1h])) > 0
         labels: {severity: warning}

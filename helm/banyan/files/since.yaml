@@ -16,6 +16,8 @@ node:
   request.gather_per_node_max: 0.3.0
   request.majority_reads: 0.2.0
   request.observers_max: 0.3.0
+  restore_lost_key: 0.5.0
+  restore_read_only: 0.5.0
   restore_until: 0.4.0
   storage.memory_bytes: 0.5.0
 edge:

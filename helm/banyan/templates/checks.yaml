@@ -83,8 +83,14 @@
 {{- end -}}
 {{- end -}}
 
-{{- if and .Values.restore.until (not .Values.restore.place) -}}
-{{- $wrong = append $wrong "restore.place: required by restore.until" -}}
+{{- range list "until" "readOnly" "lostKey" -}}
+{{- if and (get $.Values.restore .) (not $.Values.restore.place) -}}
+{{- $wrong = append $wrong (printf "restore.place: required by restore.%s" .) -}}
+{{- end -}}
+{{- end -}}
+{{- /* An older image would start the copy without this setting, and notify real subscribers. */ -}}
+{{- if and .Values.restore.readOnly (semverCompare "<0.5.0" (include "banyan.programRelease" (dict "root" . "program" "node"))) -}}
+{{- $wrong = append $wrong "restore.readOnly: requires release 0.5.0 or later, but the image tag specifies an older one" -}}
 {{- end -}}
 {{- if and .Values.backup.log (not $node.enabled) -}}
 {{- $wrong = append $wrong "backup.log: requires node.enabled; set it in the release that contains the nodes" -}}

@@ -122,7 +122,7 @@ def restore(cluster):
     cluster.kubectl("create", "namespace", "rehearsal")
     cluster.kubectl(*store.SECRET, elsewhere)
     cluster.kubectl("create", "secret", "generic", "banyan-kek", f"--from-literal=kek={cluster.secret('kek', 'kek')}", elsewhere)
-    options += [f"--set=restore.place={place}/{folder},backup.enabled=false,edge.config.egress.slots=0,edge.service.type=ClusterIP", elsewhere]
+    options += [f"--set=restore.place={place}/{folder},restore.readOnly=true,edge.service.type=ClusterIP", elsewhere]
     cluster.install("install", *options)
     status = cluster.kubectl("exec", "banyan-node-0", elsewhere, "--", "banyan", "ctl", "status")
     assert "restored  from a backup of cluster" in status, status
@@ -134,8 +134,9 @@ def point_in_time(cluster):
     """an application and then the cluster are restored with the manual's commands"""
     place = "s3://backups/scl-log"
     options = [store.start(cluster), f"--set=backup.log={place}"]
-    section = (CHART.parents[1] / "docs/kubernetes.md").read_text().split("## Continuous backup")[1].split("\n## ")[0]
-    of_application, of_cluster = (block.split("```")[0].splitlines() for block in section.split("```sh\n")[1:])
+    page = (CHART.parents[1] / "docs/kubernetes.md").read_text()
+    sections = (page.split(f"\n## {title}\n")[1] for title in ("Continuous backup", "Restore"))
+    of_application, of_cluster = (section.split("```sh\n")[1].split("```")[0].splitlines() for section in sections)
 
     def is_shipped(moment):
         with contextlib.suppress(RuntimeError):
@@ -151,7 +152,7 @@ def point_in_time(cluster):
     def run(lines, moment):
         chart = shlex.join([str(CHART), *(f"--values={file}" for file in VALUES), *options])
         for line in lines:
-            cluster.run(*shlex.split(line.replace("helm/banyan -f values.yaml", chart).replace("2026-12-01T09:41:00Z", moment)))
+            cluster.run(*shlex.split(line.replace("helm/banyan -f values.yaml", chart).replace("2026-12-01T09:41:00Z", moment), comments=True))
 
     cluster.install("upgrade", *options)
     shipped()

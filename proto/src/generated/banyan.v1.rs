@@ -211,6 +211,17 @@ pub struct DirectoryState {
     /// The highest ID of any merged shard, which is never reused.
     #[prost(uint64, tag = "421")]
     pub merged_max: u64,
+    /// Any other mode than the default requires the feature `read-only`.
+    #[prost(enumeration = "ClusterMode", tag = "1200")]
+    pub mode: i32,
+}
+/// Compare-and-swap: no effect unless the current mode is `from`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChangeMode {
+    #[prost(enumeration = "ClusterMode", tag = "1")]
+    pub from: i32,
+    #[prost(enumeration = "ClusterMode", tag = "2")]
+    pub to: i32,
 }
 /// A merge of a shard into the shard with the preceding slot range.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -256,6 +267,16 @@ pub struct Restored {
     /// The time to which an archive was restored; 0 for a full backup.
     #[prost(sint64, tag = "1100")]
     pub until_ms: i64,
+    /// The remaining fields require the feature `read-only`.
+    /// The cluster has started in CLUSTER_MODE_RESTORED.
+    #[prost(bool, tag = "1200")]
+    pub is_read_only: bool,
+    /// The location of the archive, in which a promotion fences the old cluster. Only set with `is_read_only`.
+    #[prost(string, tag = "1201")]
+    pub archive: ::prost::alloc::string::String,
+    /// The ID of a key-encryption key whose loss the operator has accepted.
+    #[prost(string, tag = "1202")]
+    pub lost_key: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ShardInfo {
@@ -313,7 +334,7 @@ pub struct Settings {
 pub struct DirectoryCommand {
     #[prost(
         oneof = "directory_command::Kind",
-        tags = "1, 2, 60, 61, 62, 63, 140, 150, 151, 180, 190, 300, 301, 420, 421, 422, 423"
+        tags = "1, 2, 60, 61, 62, 63, 140, 150, 151, 180, 190, 300, 301, 420, 421, 422, 423, 1200"
     )]
     pub kind: ::core::option::Option<directory_command::Kind>,
 }
@@ -371,6 +392,8 @@ pub mod directory_command {
         /// Cancels a merge, unless it has already completed.
         #[prost(message, tag = "423")]
         CancelMerge(super::Merge),
+        #[prost(message, tag = "1200")]
+        ChangeMode(super::ChangeMode),
     }
 }
 /// Compare-and-swap: no effect unless the shard's current placement is `from`.
@@ -415,6 +438,46 @@ pub struct LeaderHint {
     pub shard: u64,
     #[prost(fixed64, tag = "2")]
     pub leader: u64,
+}
+/// Whether a cluster accepts writes (docs/decisions/0134).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ClusterMode {
+    Active = 0,
+    /// Restored and not promoted yet. Only blocks, revocations and changes to campaigns are accepted.
+    Restored = 1,
+    /// Read-only for a planned move.
+    Demoted = 2,
+    /// Permanently read-only, because another cluster has replaced this one.
+    Fenced = 3,
+    /// Promoted while the old cluster's archive was unreachable. Writes are accepted, and the leader still has to fence that cluster.
+    Fencing = 4,
+}
+impl ClusterMode {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Active => "CLUSTER_MODE_ACTIVE",
+            Self::Restored => "CLUSTER_MODE_RESTORED",
+            Self::Demoted => "CLUSTER_MODE_DEMOTED",
+            Self::Fenced => "CLUSTER_MODE_FENCED",
+            Self::Fencing => "CLUSTER_MODE_FENCING",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "CLUSTER_MODE_ACTIVE" => Some(Self::Active),
+            "CLUSTER_MODE_RESTORED" => Some(Self::Restored),
+            "CLUSTER_MODE_DEMOTED" => Some(Self::Demoted),
+            "CLUSTER_MODE_FENCED" => Some(Self::Fenced),
+            "CLUSTER_MODE_FENCING" => Some(Self::Fencing),
+            _ => None,
+        }
+    }
 }
 /// Generated client implementations.
 pub mod directory_client {
@@ -1076,6 +1139,596 @@ pub mod directory_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "banyan.v1.Directory";
     impl<T> tonic::server::NamedService for DirectoryServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PromoteRequest {
+    #[prost(bool, tag = "1")]
+    pub force: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PromoteReport {
+    /// False if the cluster accepted writes already.
+    #[prost(bool, tag = "1")]
+    pub is_changed: bool,
+    /// The cluster that this one has fenced; 0 if there is none.
+    #[prost(fixed64, tag = "2")]
+    pub fenced: u64,
+    /// Why the old cluster is not fenced.
+    #[prost(string, tag = "3")]
+    pub warning: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DemoteRequest {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DemoteReport {
+    #[prost(string, tag = "1")]
+    pub archive: ::prost::alloc::string::String,
+    /// A restore to this time has every acknowledged write.
+    #[prost(sint64, tag = "2")]
+    pub until_ms: i64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AwaitReadOnlyRequest {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AwaitReadOnlyResponse {
+    #[prost(sint64, tag = "1")]
+    pub clock_ms: i64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LastCheckRequest {}
+/// What the metadata group's leader has found by reading the archive back.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ArchiveCheck {
+    #[prost(string, tag = "1")]
+    pub archive: ::prost::alloc::string::String,
+    /// 0 before the first check.
+    #[prost(sint64, tag = "2")]
+    pub checked_ms: i64,
+    /// The latest time that is known to be restorable; 0 if there is none.
+    #[prost(sint64, tag = "3")]
+    pub until_ms: i64,
+    /// Each with its remedy.
+    #[prost(string, repeated, tag = "4")]
+    pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The key-encryption keys that the restorable times need, the oldest first.
+    #[prost(message, repeated, tag = "5")]
+    pub keys: ::prost::alloc::vec::Vec<ArchiveKey>,
+    /// The snapshots that their leaders must replace.
+    #[prost(message, repeated, tag = "6")]
+    pub broken: ::prost::alloc::vec::Vec<BrokenChain>,
+    /// The time of the newest segment that is missing or damaged. Every node must repeat its cursors after it.
+    #[prost(sint64, tag = "7")]
+    pub fault_ms: i64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ArchiveKey {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// The key is needed from this time until the next key's.
+    #[prost(sint64, tag = "2")]
+    pub since_ms: i64,
+    /// The node that has checked has the key neither in `keys.kek` nor in `keys.kek_old`.
+    #[prost(bool, tag = "3")]
+    pub is_missing: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BrokenChain {
+    #[prost(uint64, tag = "1")]
+    pub group: u64,
+    #[prost(sint64, tag = "2")]
+    pub taken_ms: i64,
+}
+/// Generated client implementations.
+pub mod failover_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    #[derive(Debug, Clone)]
+    pub struct FailoverClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl FailoverClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> FailoverClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> FailoverClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            FailoverClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Makes a read-only cluster accept writes. Only the metadata group's leader accepts the request.
+        pub async fn promote(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PromoteRequest>,
+        ) -> std::result::Result<tonic::Response<super::PromoteReport>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/banyan.v1.Failover/Promote",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("banyan.v1.Failover", "Promote"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Makes the cluster read-only, and waits until its archive has all writes. Only the metadata group's leader accepts it.
+        pub async fn demote(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DemoteRequest>,
+        ) -> std::result::Result<tonic::Response<super::DemoteReport>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/banyan.v1.Failover/Demote",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("banyan.v1.Failover", "Demote"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns once this node is durably read-only and has no write in flight.
+        pub async fn await_read_only(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AwaitReadOnlyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AwaitReadOnlyResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/banyan.v1.Failover/AwaitReadOnly",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("banyan.v1.Failover", "AwaitReadOnly"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns the newest check of the archive that this node knows.
+        pub async fn last_check(
+            &mut self,
+            request: impl tonic::IntoRequest<super::LastCheckRequest>,
+        ) -> std::result::Result<tonic::Response<super::ArchiveCheck>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/banyan.v1.Failover/LastCheck",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("banyan.v1.Failover", "LastCheck"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod failover_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with FailoverServer.
+    #[async_trait]
+    pub trait Failover: std::marker::Send + std::marker::Sync + 'static {
+        /// Makes a read-only cluster accept writes. Only the metadata group's leader accepts the request.
+        async fn promote(
+            &self,
+            request: tonic::Request<super::PromoteRequest>,
+        ) -> std::result::Result<tonic::Response<super::PromoteReport>, tonic::Status>;
+        /// Makes the cluster read-only, and waits until its archive has all writes. Only the metadata group's leader accepts it.
+        async fn demote(
+            &self,
+            request: tonic::Request<super::DemoteRequest>,
+        ) -> std::result::Result<tonic::Response<super::DemoteReport>, tonic::Status>;
+        /// Returns once this node is durably read-only and has no write in flight.
+        async fn await_read_only(
+            &self,
+            request: tonic::Request<super::AwaitReadOnlyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AwaitReadOnlyResponse>,
+            tonic::Status,
+        >;
+        /// Returns the newest check of the archive that this node knows.
+        async fn last_check(
+            &self,
+            request: tonic::Request<super::LastCheckRequest>,
+        ) -> std::result::Result<tonic::Response<super::ArchiveCheck>, tonic::Status>;
+    }
+    #[derive(Debug)]
+    pub struct FailoverServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> FailoverServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for FailoverServer<T>
+    where
+        T: Failover,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/banyan.v1.Failover/Promote" => {
+                    #[allow(non_camel_case_types)]
+                    struct PromoteSvc<T: Failover>(pub Arc<T>);
+                    impl<T: Failover> tonic::server::UnaryService<super::PromoteRequest>
+                    for PromoteSvc<T> {
+                        type Response = super::PromoteReport;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PromoteRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Failover>::promote(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PromoteSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/banyan.v1.Failover/Demote" => {
+                    #[allow(non_camel_case_types)]
+                    struct DemoteSvc<T: Failover>(pub Arc<T>);
+                    impl<T: Failover> tonic::server::UnaryService<super::DemoteRequest>
+                    for DemoteSvc<T> {
+                        type Response = super::DemoteReport;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DemoteRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Failover>::demote(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DemoteSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/banyan.v1.Failover/AwaitReadOnly" => {
+                    #[allow(non_camel_case_types)]
+                    struct AwaitReadOnlySvc<T: Failover>(pub Arc<T>);
+                    impl<
+                        T: Failover,
+                    > tonic::server::UnaryService<super::AwaitReadOnlyRequest>
+                    for AwaitReadOnlySvc<T> {
+                        type Response = super::AwaitReadOnlyResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AwaitReadOnlyRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Failover>::await_read_only(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AwaitReadOnlySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/banyan.v1.Failover/LastCheck" => {
+                    #[allow(non_camel_case_types)]
+                    struct LastCheckSvc<T: Failover>(pub Arc<T>);
+                    impl<
+                        T: Failover,
+                    > tonic::server::UnaryService<super::LastCheckRequest>
+                    for LastCheckSvc<T> {
+                        type Response = super::ArchiveCheck;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::LastCheckRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Failover>::last_check(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = LastCheckSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for FailoverServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "banyan.v1.Failover";
+    impl<T> tonic::server::NamedService for FailoverServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
@@ -6065,6 +6718,9 @@ pub struct NodeStatus {
     /// Members whose clocks are off. Only the metadata group's leader, which compares the clocks, sets this field.
     #[prost(message, repeated, tag = "210")]
     pub clocks: ::prost::alloc::vec::Vec<ClockOffset>,
+    /// Absent if the node has no continuous backup.
+    #[prost(message, optional, tag = "1200")]
+    pub archive: ::core::option::Option<ArchiveCheck>,
 }
 /// Offset of a member's clock from most other clocks; negative if it is behind.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

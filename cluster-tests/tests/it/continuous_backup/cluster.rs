@@ -1,7 +1,6 @@
 //! Restores of a whole cluster from an archive in a directory.
 
 use std::fs;
-use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use banyan_testkit::wait::eventually;
@@ -11,18 +10,8 @@ use cluster_tests::cluster::{Cluster, Config};
 use cluster_tests::oracle::{Writer, Writers};
 use rand::{SeedableRng, rngs::StdRng};
 
-use super::{LIMIT, QUICK, values, write};
+use super::{LIMIT, QUICK, objects, values, write};
 use crate::support::{application, beside, cluster};
-
-/// Returns the objects in a directory of the only archive, the oldest first.
-fn objects(root: &Path, directory: &str) -> Vec<PathBuf> {
-    let list = |dir: &Path| -> Vec<PathBuf> {
-        fs::read_dir(dir).expect("a directory").map(|entry| entry.expect("an entry").path()).collect()
-    };
-    let mut paths = list(&list(root)[0].join(directory));
-    paths.sort();
-    paths
-}
 
 #[test]
 #[ignore = "extended: backup"]

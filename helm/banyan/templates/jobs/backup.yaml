@@ -5,6 +5,10 @@ metadata:
   {{- include "banyan.metadata" (dict "root" . "component" "backup" "name" "backup") | nindent 2 }}
 spec:
   schedule: {{ .Values.backup.schedule | quote }}
+  {{- if .Values.restore.readOnly }}
+  # The backups of a rehearsal would look like production's.
+  suspend: true
+  {{- end }}
   concurrencyPolicy: Forbid
   startingDeadlineSeconds: 3600
   jobTemplate:

@@ -21,6 +21,12 @@
 {{- with .Values.restore.until -}}
 {{- $_ := set $settings "restore_until" . -}}
 {{- end -}}
+{{- with .Values.restore.readOnly -}}
+{{- $_ := set $settings "restore_read_only" . -}}
+{{- end -}}
+{{- with .Values.restore.lostKey -}}
+{{- $_ := set $settings "restore_lost_key" . -}}
+{{- end -}}
 {{- else -}}
 {{- $_ := set $settings "shards" .Values.node.shards -}}
 {{- $_ := set $settings "scl_id" .Values.scl.id -}}

@@ -6,13 +6,18 @@
 //! CLUSTER/setbacks/TIME-NODE.segment          the segments that were dated in the future at that time; see `setback`
 //! CLUSTER/setbacks/TIME-NODE.segment.checked  empty; the node has checked for such segments at that time
 //! CLUSTER/horizon                             the time before which the archive was pruned
+//! CLUSTER/keys/TIME-ID.key                    the key-encryption key that restores need from that time on; see `keys`
+//! CLUSTER/demoted, CLUSTER/successor          the end of the cluster's writes, and its replacement; see `lineage`
 //! ```
 //!
-//! Times are Unix milliseconds. Nodes write without coordination, and never change an object. A segment refers only to
-//! objects that were stored before it, so a reference that cannot be followed is a fault.
+//! Times are Unix milliseconds. Nodes write without coordination, and never change a segment or a snapshot. A segment
+//! refers only to objects that were stored before it, so a reference that cannot be followed is a fault.
 
 mod catalog;
 mod inspect;
+mod keys;
+mod lineage;
+mod monitor;
 mod point;
 mod prune;
 mod segment;
@@ -24,8 +29,11 @@ mod timeline;
 mod unrecorded;
 
 pub use inspect::Inspection;
-pub use point::{LogRun, RestorePoint};
-pub use segment::{NewRun, SegmentWriter};
+pub use keys::{key_id, needed_keys, record_key};
+pub use lineage::{Lineage, Successor};
+pub use monitor::{Findings, Monitor};
+pub use point::{LogRun, RestorePoint, restored_archive};
+pub use segment::{NewRun, SegmentWriter, checkpoint_after};
 pub use setback::TOLERANCE_MS;
 
 use crate::{Fault, OpenError, PartFile, Place, WriteError, place::Cause};
@@ -83,7 +91,8 @@ impl Archive {
         Archive { place: root.child(&format!("{cluster:016x}")), setback_ms: None }
     }
 
-    /// Finds the archive at a location, or the only one below it. Among several, `cluster` selects one.
+    /// Finds the archive at a location, or the only one below it. Among several, `cluster` selects one, and those whose
+    /// successor is there too are omitted.
     ///
     /// # Errors
     /// The location cannot be listed, or is ambiguous.
@@ -105,8 +114,18 @@ impl Archive {
         if let Some(id) = ids.iter().find(|id| ids.len() == 1 || Some(**id) == cluster) {
             return Ok(Some(Archive::of_cluster(place, *id)));
         }
+        let mut current = Vec::new();
+        for archive in ids.iter().map(|id| Archive::of_cluster(place, *id)) {
+            let successor = Lineage(archive.clone()).successor().await?;
+            if successor.is_none_or(|successor| !ids.contains(&successor.cluster)) {
+                current.push(archive);
+            }
+        }
+        if current.len() == 1 {
+            return Ok(current.pop());
+        }
         let mut choices = Vec::new();
-        for archive in ids.into_iter().map(|id| Archive::of_cluster(place, id)) {
+        for archive in current {
             if let Some((written_ms, _)) = archive.timeline().await?.last() {
                 choices.push(format!("{} (last written {})", archive.place, Timestamp(written_ms)));
             }

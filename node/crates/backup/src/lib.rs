@@ -30,5 +30,8 @@ pub use write::{ContentSummary, Draft, PartFile, WriteError};
 /// Items for the other crates of this workspace. The compatibility promise does not cover them.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::archive::TOLERANCE_MS;
+    pub use crate::archive::{
+        Findings, Lineage, Monitor, Successor, TOLERANCE_MS, checkpoint_after, key_id, needed_keys,
+        record_key, restored_archive,
+    };
 }

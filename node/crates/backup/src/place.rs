@@ -8,6 +8,8 @@
 
 mod tree;
 
+pub(crate) use tree::Version;
+
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use object_store::{

@@ -115,6 +115,28 @@ pub fn timers<V: TreeView>(
     scan(view, &Range::broker_index(TIMERS, 0), false, |_, timer| visit(timer))
 }
 
+/// Returns the records of all publishers that have unreleased packet IDs, without those IDs.
+///
+/// # Errors
+/// The state cannot be read.
+pub fn without_packet_ids<V: TreeView>(view: &V) -> Result<Vec<(Key, Record)>, V::Error> {
+    let mut keys = Vec::new();
+    timers(view, |timer| {
+        let subtree = timer.path.filter(|_| timer.suffix.starts_with(WRITER));
+        keys.extend(subtree.map(|subtree| Key::broker(&subtree.into(), &timer.suffix)));
+        ControlFlow::Continue(())
+    })?;
+    let mut records = Vec::new();
+    for key in keys {
+        if let Some(record) =
+            get::<v1::MqttWriterRecord, _>(view, &key)?.filter(|record| !record.packet_ids.is_empty())
+        {
+            records.push((key, encode(&v1::MqttWriterRecord { packet_ids: Vec::new(), ..record })));
+        }
+    }
+    Ok(records)
+}
+
 /// Returns the will that must be published before a timer is handled, with the number of its connection.
 ///
 /// The will raises the client's fence above that number. It is therefore stored once, however many leaders publish it, and

@@ -87,7 +87,7 @@ impl Client {
         let seeds = shared.config.nodes.clone();
         let tls = shared.config.tls.clone();
         let publisher = shared.clone();
-        let publish = move |map| publisher.publish(map);
+        let publish = move |map, history| publisher.publish(map, history);
         let reporter = shared.clone();
         let fail = move |why| drop(reporter.failure.send_replace(why));
         let following = map::follow(seeds, tls, publish, fail, shared.map.subscribe());

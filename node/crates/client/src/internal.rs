@@ -8,6 +8,9 @@ use banyan_model::Path;
 use banyan_proto::v1;
 use tokio::time::Instant;
 
+pub use crate::failover::{
+    BackupStatus, FailoverStatus, History, NeededKey, history, is_fenced, is_read_only, read_only_reason,
+};
 pub use crate::observe::messages::ReserveMemory;
 pub use crate::registry::access::device_access;
 pub use crate::remote_clock::{NodeClocks, RemoteClock};

@@ -30,6 +30,7 @@ mod timeouts;
 mod actor;
 mod admission;
 mod client;
+mod failover;
 pub mod keys;
 mod known_scls;
 pub mod observe;

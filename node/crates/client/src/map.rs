@@ -1,6 +1,6 @@
 //! The cluster map: members, shards and the SCL's names. The client fetches it from any responsive node.
 
-use crate::{Tls, TransportError, connect};
+use crate::{Tls, TransportError, connect, failover::History};
 use banyan_model::{
     Scl,
     placement::{NodeId, Shard, ShardMap},
@@ -84,7 +84,7 @@ const FAILURES_SHOWN: usize = 3;
 pub(crate) async fn follow(
     seeds: Vec<String>,
     tls: Option<Tls>,
-    publish: impl Fn(Map),
+    publish: impl Fn(Map, History),
     fail: impl Fn(String),
     map: watch::Receiver<Option<Arc<Map>>>,
 ) {
@@ -149,7 +149,7 @@ impl From<tonic::Status> for FollowError {
 async fn follow_one(
     address: &str,
     tls: Option<&Tls>,
-    publish: &impl Fn(Map),
+    publish: &impl Fn(Map, History),
     map: &watch::Receiver<Option<Arc<Map>>>,
     received: &mut directory::Received,
 ) -> Result<(), FollowError> {
@@ -174,10 +174,15 @@ async fn follow_one(
                 // Another node may be behind.
                 current().is_none_or(|(_, epoch)| epoch < state.epoch)
             });
-            match newer.map(Map::try_from) {
+            let history = |state: &v1::DirectoryState| History {
+                cluster: state.cluster,
+                mode: state.mode(),
+                restored: state.restored.clone(),
+            };
+            match newer.map(|state| (Map::try_from(state), history(state))) {
                 None => {}
-                Some(Ok(newer)) => publish(newer),
-                Some(Err(unreadable)) => {
+                Some((Ok(newer), history)) => publish(newer, history),
+                Some((Err(unreadable), _)) => {
                     *received = directory::Received::default();
                     return Err(unreadable.into());
                 }

@@ -275,9 +275,10 @@ impl RequestAttempts<'_> {
         if is_mutating && (self.may_be_done || !self.unanswered.is_empty()) {
             return RequestError::OutcomeUnknown { waited: self.started.elapsed() };
         }
-        match self.busy {
-            Some((_, retry_after)) => RequestError::Busy { retry_after },
-            None => RequestError::Unavailable { why, retry_after: RETRY_AFTER },
+        match (self.busy, crate::failover::read_only_reason(self.shared.history.read().mode)) {
+            (Some((_, retry_after)), Some(why)) => RequestError::Unavailable { why, retry_after },
+            (Some((_, retry_after)), None) => RequestError::Busy { retry_after },
+            (None, _) => RequestError::Unavailable { why, retry_after: RETRY_AFTER },
         }
     }
 }

@@ -2,7 +2,10 @@
 //!
 //! The response size does not depend on the cluster size.
 
-use banyan_client::cluster::{Cluster, Group, Member};
+use banyan_client::{
+    cluster::{Cluster, Group, Member},
+    internal::FailoverStatus,
+};
 use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
@@ -22,6 +25,7 @@ const RATE_INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// State of the cluster at one moment.
 pub(crate) struct Overview {
     pub(crate) cluster: Cluster,
+    pub(crate) failover: FailoverStatus,
     at: Instant,
     /// Committed entries per second, by group.
     rates: HashMap<u64, f64>,
@@ -42,7 +46,7 @@ impl Overview {
     pub(crate) fn new(cluster: Cluster, at: Instant, before: Option<&Overview>) -> Overview {
         let before = before.filter(|before| before.at < at && at - before.at <= RATE_INTERVAL_MAX);
         let rates = before.map(|before| rates(&before.cluster, &cluster, at - before.at));
-        Overview { cluster, at, rates: rates.unwrap_or_default() }
+        Overview { cluster, failover: FailoverStatus::default(), at, rates: rates.unwrap_or_default() }
     }
 
     /// Returns the response for the frontend (`Overview` in `page/src/api.ts`).
@@ -74,6 +78,7 @@ impl Overview {
             "cluster": cluster,
             "epoch": epoch,
             "totals": self.totals(),
+            "failover": self.failover,
             "problems": self.problems(),
             "nodes": nodes_page.json(),
             "groups": groups_page.json(),

@@ -232,6 +232,7 @@ async fn fetch_status(client: Client, before: Option<Arc<Status>>) -> (Status, D
     let directory = cluster::directory(&statuses).or(directory);
     let cluster = Cluster::of(directory.clone().filter(|_| has_answered || !statuses.is_empty()), &statuses);
     let lifetime = CACHE_TTL.max(CACHE_TTL_PER_GROUP.mul_f64(cluster.groups.len() as f64));
-    let overview = Overview::new(cluster, asked_at, before.as_ref().map(|before| &before.overview));
+    let mut overview = Overview::new(cluster, asked_at, before.as_ref().map(|before| &before.overview));
+    overview.failover = banyan_client::internal::FailoverStatus::of(directory.as_ref(), &statuses);
     (Status { directory, overview }, lifetime)
 }

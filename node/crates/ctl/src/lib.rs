@@ -13,6 +13,7 @@ mod device_ca;
 mod edges;
 mod encryption;
 mod explain;
+mod failover;
 mod feature;
 mod flex;
 mod gateway;
@@ -236,6 +237,26 @@ enum Command {
     ///
     /// Example: banyan ctl restore /m2m/applications/heating --at 2026-12-01T09:41:00Z --dry-run
     Restore(restore::Restore),
+    /// Make a read-only restored cluster accept writes, and fence the cluster that it replaces; or cancel a demotion
+    ///
+    /// The old cluster becomes permanently read-only. Never promote a rehearsal.
+    Promote {
+        /// Also if the old cluster still runs or has later writes, or its archive is unreachable
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        node: NodeArguments,
+    },
+    /// Make the cluster read-only for a planned move, and wait until its archive has every write
+    ///
+    /// Prints the settings for the new cluster. `banyan ctl promote` on this cluster cancels the move.
+    Demote {
+        /// Maximum time to wait
+        #[arg(long, default_value_t = 600, value_name = "SECONDS")]
+        wait_s: u32,
+        #[command(flatten)]
+        node: NodeArguments,
+    },
     /// Verify that a backup is complete and intact; exits with 1 if it is not
     ///
     /// For the archive of a continuous backup, also prints the times that can be restored.
@@ -523,9 +544,14 @@ async fn run_command(arguments: Arguments) -> Result<(), CtlError> {
             let members = Members::find(&node).await?;
             let cluster = status::Cluster::of(members.directory(), &members.answers);
             let shards_ahead_ms = &shard_time::ahead(&members.answers);
-            output.print(status::Report { cluster: &cluster, shards_ahead_ms }, || {
-                status::shown(&cluster, if all { usize::MAX } else { status::ROWS_MAX })
-                    + &shard_time::attention(shards_ahead_ms)
+            let failover =
+                &banyan_client::internal::FailoverStatus::of(members.directory().as_ref(), &members.answers);
+            output.print(status::Report { cluster: &cluster, shards_ahead_ms, failover }, || {
+                status::shown(
+                    &cluster,
+                    &failover::status_lines(failover),
+                    if all { usize::MAX } else { status::ROWS_MAX },
+                ) + &shard_time::attention(shards_ahead_ms)
             })?;
             let silent = status::silent(&cluster);
             if expect_all && !silent.is_empty() {
@@ -557,6 +583,10 @@ async fn run_command(arguments: Arguments) -> Result<(), CtlError> {
         Command::Explain(explain) => explain::run(explain, output).await?,
         Command::Backup { place, node } => backup::run(Place::at(&place)?, &node, output).await?,
         Command::Restore(restore) => restore::run(restore, output).await?,
+        Command::Promote { force, node } => failover::promote(force, &node, output).await?,
+        Command::Demote { wait_s, node } => {
+            failover::demote(Duration::from_secs(wait_s.into()), &node, output).await?
+        }
         Command::Verify { place } => verify::run(Place::at(&place)?, output).await?,
         Command::StepDown { node, deadline_ms } => {
             let wait = TIMEOUT + Duration::from_millis(deadline_ms.into());

@@ -20,10 +20,13 @@ pub(crate) struct Report<'a> {
     #[serde(flatten)]
     pub(crate) cluster: &'a Cluster,
     pub(crate) shards_ahead_ms: &'a BTreeMap<u64, u64>,
+    #[serde(flatten)]
+    pub(crate) failover: &'a banyan_client::internal::FailoverStatus,
 }
 
-/// Formats the cluster as tables. A table with more than `rows_max` rows starts with the rows that need attention.
-pub(crate) fn shown(of: &Cluster, rows_max: usize) -> String {
+/// Formats the cluster as tables, after the lines of `summary`. A table with more than `rows_max` rows starts with the rows that
+/// need attention.
+pub(crate) fn shown(of: &Cluster, summary: &str, rows_max: usize) -> String {
     let Some(cluster) = &of.cluster else {
         return "cluster   not initialized, or not joined yet\n".to_owned();
     };
@@ -31,6 +34,7 @@ pub(crate) fn shown(of: &Cluster, rows_max: usize) -> String {
     if let Some(restored) = &of.restored_from {
         text.push_str(&format!("restored  from a backup of cluster {restored}\n"));
     }
+    text.push_str(summary);
     text.push_str(&attention(of));
     let is_well = |member: &Member| member.answers && member.not_ready.is_none() && member.state == "member";
     let header = ["MEMBER", "ADDRESS", "ZONE", "RELEASE", "STATE", "REPLICAS", "LEADS", "DISK"];
@@ -260,7 +264,7 @@ mod tests {
 
     #[test]
     fn the_status_combines_the_newest_reports_of_all_members() {
-        let shown = shown(&cluster(), ROWS_MAX);
+        let shown = shown(&cluster(), "", ROWS_MAX);
         for line in [
             "attention silent members: 1, groups without a leader: 1, moving: 1",
             "attention groups without a leader are waiting for these members: n3:7000",
@@ -279,7 +283,7 @@ mod tests {
 
     #[test]
     fn a_long_table_starts_with_the_rows_that_need_attention() {
-        let shown = shown(&cluster(), 2);
+        let shown = shown(&cluster(), "", 2);
         let first_words = |line: &str| line.split("  ").next().unwrap_or_default().to_owned();
         let lines: Vec<String> =
             shown.lines().skip_while(|line| !line.starts_with("MEMBER")).map(first_words).collect();
@@ -330,7 +334,7 @@ mod tests {
     #[test]
     fn a_node_without_a_cluster_is_reported_as_not_initialized() {
         let none = Cluster::of(None, &[]);
-        assert!(shown(&none, ROWS_MAX).starts_with("cluster   not initialized"));
+        assert!(shown(&none, "", ROWS_MAX).starts_with("cluster   not initialized"));
         assert_eq!(serde_json::to_value(none).expect("a document")["cluster"], serde_json::Value::Null);
     }
 }

@@ -1,7 +1,11 @@
 //! `banyan ctl verify`: reads a full backup or the archive of a continuous backup, and reports every damaged object.
 
 use crate::{CtlError, output::Output, progress::Progress, table};
-use banyan_backup::{Archive, ArchiveError, Backup, OpenError, Place};
+use banyan_backup::{
+    Archive, ArchiveError, Backup, OpenError, Place,
+    internal::{key_id, needed_keys},
+};
+use banyan_model::Timestamp;
 use serde_json::json;
 
 pub(crate) async fn run(place: Place, output: Output) -> Result<(), CtlError> {
@@ -25,13 +29,28 @@ pub(crate) async fn run(place: Place, output: Output) -> Result<(), CtlError> {
     let file = archive.place().to_string();
     let restorable: Vec<_> =
         spans.iter().map(|[from, until]| json!({ "from": from, "until": until })).collect();
-    output.print(json!({ "archive": file, "restorable": restorable, "faults": faults }), || {
-        let spans =
-            table::table(&["RESTORABLE FROM", "UNTIL"], spans.iter().map(|span| span.to_vec()).collect());
-        let verdict =
-            if faults.is_empty() { "No object is missing or damaged.".to_owned() } else { faults.join("\n") };
-        format!("archive {file}\n\n{spans}\n{verdict}\n")
-    })?;
+    let keys = needed_keys(&archive).await.map_err(failed)?;
+    let keys: Vec<_> =
+        keys.iter().map(|key| vec![key_id(&key.kek), Timestamp(key.made_ms).to_string()]).collect();
+    let needed: Vec<_> = keys.iter().map(|key| json!({ "id": key[0], "since": key[1] })).collect();
+    output.print(
+        json!({ "archive": file, "restorable": restorable, "keys": needed, "faults": faults }),
+        || {
+            let keys = if keys.is_empty() {
+                String::new()
+            } else {
+                table::table(&["KEY-ENCRYPTION KEY", "NEEDED FROM"], keys.clone())
+            };
+            let spans =
+                table::table(&["RESTORABLE FROM", "UNTIL"], spans.iter().map(|span| span.to_vec()).collect());
+            let verdict = if faults.is_empty() {
+                "No object is missing or damaged.".to_owned()
+            } else {
+                faults.join("\n")
+            };
+            format!("archive {file}\n\n{spans}{keys}\n{verdict}\n")
+        },
+    )?;
     let why = match (faults.len(), spans.last()) {
         (0, Some(_)) => return Ok(()),
         (0, None) => "no time can be restored yet; every node must ship to this location".to_owned(),

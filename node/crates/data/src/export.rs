@@ -17,7 +17,7 @@ use crate::{
 };
 use banyan_backup::Place;
 use banyan_codec::readings::{duration, point_in_time};
-use banyan_http::request::readings::now;
+use banyan_http::{internal::ClusterHistory, request::readings::now};
 use banyan_model::{Timestamp, internal::Reason};
 use banyan_program::{backoff::Backoff, error_chain::with_causes, output::note, signals};
 use clap::{ArgGroup, Args};
@@ -56,6 +56,9 @@ pub struct Export {
     /// Where a new export starts: a time of arrival such as 2026-12-01 or 7d [default: the oldest readings]
     #[arg(long, value_name = "TIME", value_parser = time)]
     since: Option<Timestamp>,
+    /// Continue a position that another cluster has written, from --since if that is given
+    #[arg(long)]
+    adopt: bool,
     /// Serve the position and counters for Prometheus at this address
     #[arg(long, value_name = "ADDRESS", requires = "every")]
     metrics: Option<SocketAddr>,
@@ -100,6 +103,10 @@ struct Exporter {
     destination: Destination,
     file: PositionFile,
     position: Position,
+    /// Set by `--adopt`, with the time of `--since`.
+    adoption: Option<Option<Timestamp>>,
+    /// True for the single run of a new export, which may read a copy that is not promoted.
+    is_separate: bool,
     metrics: Arc<Metrics>,
 }
 
@@ -152,13 +159,26 @@ impl Export {
         let edge = self.options.open()?;
         let readings = self.selector.readings(&edge, []);
         let position = file.read(&readings).await?;
+        let is_separate = position.is_none() && self.every.is_none();
         let position = position.unwrap_or(Position {
             readings,
             exported: self.since.unwrap_or_default(),
             started: None,
+            cluster: None,
         });
         let metrics = Arc::new(Metrics::new(position.exported));
-        Ok(Exporter { edge, selector: self.selector, output, destination, file, position, metrics })
+        let adoption = self.adopt.then_some(self.since);
+        Ok(Exporter {
+            edge,
+            selector: self.selector,
+            output,
+            destination,
+            file,
+            position,
+            adoption,
+            is_separate,
+            metrics,
+        })
     }
 }
 
@@ -198,6 +218,13 @@ impl Exporter {
             edge::JSON_LINES
         };
         let response = self.edge.open(Method::GET, &path, media_type, NOTHING).await?;
+        if let Some(history) = ClusterHistory::of(response.headers())
+            && let Some(position) = self.check_cluster(&history)?
+        {
+            self.file.write(&position).await?;
+            self.position = position;
+            return Ok(());
+        }
         self.position.started = Some(window.end);
         self.file.write(&self.position).await?;
         let rows = Answer::without_progress(&self.edge, response.into_body());
@@ -211,6 +238,40 @@ impl Exporter {
         self.metrics.count_window(window.end, counts);
         report(&window, counts);
         Ok(())
+    }
+
+    /// Returns the position from which to continue if the edge belongs to another cluster than the position does.
+    fn check_cluster(&self, history: &ClusterHistory) -> Result<Option<Position>, ExportError> {
+        let cluster = history.cluster;
+        if self.position.cluster == Some(cluster) {
+            return Ok(None);
+        }
+        if history.is_unpromoted && !self.is_separate {
+            let why = "it is a read-only copy; promote it, or export it once to a new destination";
+            return Err(failed(format!("export from cluster {cluster:016x}"), why));
+        }
+        let mut position = self.position.moved_to(history);
+        match (self.position.cluster, self.adoption) {
+            (None, _) => {}
+            (Some(old), _) if history.parent == Some(old) => note(format_args!(
+                "cluster {cluster:016x} was restored from cluster {old:016x}; the destination keeps the rows that only that \
+                 cluster had, and the export continues at {}",
+                position.exported
+            )),
+            (Some(_), Some(None)) => {}
+            (Some(_), Some(Some(since))) => {
+                position = Position { exported: since, started: None, ..position }
+            }
+            (Some(old), None) => {
+                return Err(DataError::Usage(format!(
+                    "the position belongs to cluster {old:016x}, but the edge to cluster {cluster:016x}; use another \
+                     destination, or pass --adopt to continue at {} or at --since",
+                    position.exported
+                ))
+                .into());
+            }
+        }
+        Ok(Some(position))
     }
 }
 

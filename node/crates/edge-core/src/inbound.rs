@@ -288,6 +288,19 @@ impl ClusterContext {
         let binding = binding.with_rates(self.forwarder.guard.rates());
         let binding = binding::memory::with_budget(binding, self.forwarder.guard.budget());
         let binding = binding::with_relay_shares(binding, self.relay_shares.clone());
+        let client = self.forwarder.client.clone();
+        let binding = banyan_http::internal::with_history(binding, move || history(&client));
         binding.with_relay(self.relay.clone()).counting(Arc::clone(&self.refused))
+    }
+}
+
+fn history(client: &banyan_client::Client) -> banyan_http::internal::ClusterHistory {
+    let banyan_client::internal::History { cluster, mode, restored } =
+        banyan_client::internal::history(client);
+    banyan_http::internal::ClusterHistory {
+        cluster,
+        parent: restored.as_ref().map(|restored| restored.cluster),
+        fork: restored.map(|restored| banyan_model::Timestamp(restored.until_ms)).filter(|time| time.0 != 0),
+        is_unpromoted: mode == banyan_proto::v1::ClusterMode::Restored,
     }
 }

@@ -4,7 +4,7 @@
 mod console;
 
 use crate::Config;
-use banyan_client::Client;
+use banyan_client::{Client, internal::is_fenced};
 use banyan_console::{Console, People, Recorder};
 use banyan_edge_core::{
     inbound::{ClusterContext, EdgeContext, Inbound, Port, StartError},
@@ -115,6 +115,9 @@ impl Admin {
             let why = self.client.failure().borrow().clone();
             let what = "no shard map yet, or no stream to any node";
             return Some(if why.is_empty() { what.to_owned() } else { format!("{what}: {why}") });
+        }
+        if is_fenced(&self.client) {
+            return Some("another cluster has replaced this one".to_owned());
         }
         (!self.is_open.load(Ordering::Acquire)).then(|| "not accepting requests; see the log".to_owned())
     }

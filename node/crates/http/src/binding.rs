@@ -102,6 +102,7 @@ pub struct Binding<H, I> {
     pub(super) relay_shares: FairPool,
     reference_point: Option<ReferencePoint>,
     unclaimed_hosts: UnclaimedHosts,
+    pub(super) history: Option<crate::history::Source>,
 }
 
 /// The result of handling a request.
@@ -130,6 +131,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             relay_shares: FairPool::new(usize::MAX),
             reference_point: None,
             unclaimed_hosts: UnclaimedHosts::default(),
+            history: None,
         }
     }
 

@@ -29,6 +29,7 @@ mod discovery;
 mod events;
 mod guard;
 mod gzip;
+mod history;
 mod hold;
 mod intake;
 #[doc(hidden)]

@@ -15,6 +15,9 @@ pub(super) const GROUP_REQUEST: HeaderName = HeaderName::from_static("x-etsi-gro
 /// members' responses.
 pub(super) const MEMBERS_FAILED: HeaderName = HeaderName::from_static("x-banyan-members-failed");
 
+/// The cluster that has served a fleet query; see [`crate::history`].
+pub(crate) const CLUSTER: HeaderName = HeaderName::from_static("x-banyan-cluster");
+
 /// Time at which the first SCL accepted a stored request, in milliseconds since 1970.
 pub(super) const ACCEPTED: HeaderName = HeaderName::from_static("x-banyan-accepted");
 

@@ -1,9 +1,9 @@
 //! Continuous backup and restores (docs/decisions/0100 and 0101).
 //!
-//! Four loops share the node's cursors, which record what the archive has of each group: `shipping` uploads new log
-//! entries, `snapshots` uploads the states that they start from, `backlog` keeps unshipped entries in the logs, and `upkeep`
-//! prunes the archive. `replay` rebuilds a group from the archive, and `resource` restores a part of it into the running
-//! cluster.
+//! Three loops share the node's cursors, which record what the archive has of each group: `shipping` uploads new log
+//! entries, `snapshots` uploads the states that they start from, and `backlog` keeps unshipped entries in the logs. `check`
+//! reads the archive back, and `upkeep` prunes it. `replay` rebuilds a group from the archive, and `resource` restores a part
+//! of it into the running cluster. `failover` and `fencing` hand over from one cluster to another.
 //!
 //! Invariants: no request waits for the store; a cursor refers only to objects that are stored; the unshipped entries on a
 //! node are bounded.
@@ -11,6 +11,7 @@
 mod cursors;
 
 mod backlog;
+mod check;
 mod shipping;
 mod snapshots;
 mod upkeep;
@@ -18,20 +19,25 @@ mod upkeep;
 mod replay;
 mod resource;
 
+mod failover;
+mod fencing;
+
 mod metrics;
 
+pub(crate) use failover::FailoverError;
 pub(crate) use resource::ResourceError;
 
 use crate::{
-    directory::{Directory, KEYS_GROUP},
+    directory::{Directory, KEYS_GROUP, View},
     request::RequestRouter,
     security::Keys,
     subtree::Shards,
+    write_gate::{Fence, WriteGate},
 };
 use banyan_backup::{Archive, Place, SegmentWriter};
 use banyan_client::{Client, Tls};
 use banyan_model::placement::ShardId;
-use banyan_proto::v1;
+use banyan_proto::v1::{self, ClusterMode};
 use banyan_raft::{Group, Groups};
 use banyan_storage::Store;
 use futures_util::future::BoxFuture;
@@ -39,7 +45,8 @@ use parking_lot::Mutex;
 use std::{path::PathBuf, sync::Arc, time::Duration};
 use tokio::{
     runtime::Handle,
-    sync::{Semaphore, oneshot, watch},
+    sync::{Notify, Semaphore, oneshot, watch},
+    time::Instant,
 };
 
 type Cause = Box<dyn std::error::Error + Send + Sync>;
@@ -81,6 +88,9 @@ pub(crate) struct Backups {
     node: NodeParts,
     state: Mutex<cursors::State>,
     counters: metrics::Counters,
+    /// The newest check of the archive, and when this node has received it; `None` while the node does not ship.
+    checks: watch::Sender<Option<(v1::ArchiveCheck, Instant)>>,
+    check_wanted: Notify,
     /// Held while the scratch directory is in use.
     scratch_permit: Semaphore,
 }
@@ -88,13 +98,20 @@ pub(crate) struct Backups {
 impl Backups {
     /// Call this before any group starts, so that none purges entries that were not shipped before the restart.
     pub(crate) fn new(config: Option<Config>, node: NodeParts) -> Arc<Backups> {
-        let scratch_permit = Semaphore::new(1);
-        let backups =
-            Backups { config, node, state: Mutex::default(), counters: Default::default(), scratch_permit };
+        let backups = Backups {
+            config,
+            node,
+            state: Mutex::default(),
+            counters: Default::default(),
+            checks: watch::Sender::default(),
+            check_wanted: Notify::new(),
+            scratch_permit: Semaphore::new(1),
+        };
         backups.remove_scratch();
         if let Some(config) = &backups.config {
             backups.load_cursors();
             backups.hold_backlog(config);
+            backups.gate().set_fence(Fence::Unchecked);
         }
         Arc::new(backups)
     }
@@ -103,8 +120,12 @@ impl Backups {
     pub(crate) async fn run(self: Arc<Self>, mut draining: watch::Receiver<bool>) {
         let Some(config) = &self.config else { return };
         let mut views = self.node.directory.views();
+        // A rehearsal leaves no trace in the store.
+        let ships = |view: &Option<Arc<View>>| {
+            view.as_ref().is_some_and(|view| view.state.mode() != ClusterMode::Restored)
+        };
         let view = tokio::select! {
-            Ok(view) = views.wait_for(Option::is_some) => view.clone(),
+            Ok(view) = views.wait_for(ships) => view.clone(),
             _ = draining.wait_for(|draining| *draining) => None,
         };
         let Some(view) = view else { return };
@@ -116,9 +137,14 @@ impl Backups {
         tokio::select! {
             () = on_own_thread(Box::pin(self.clone().ship_logs(config.clone(), writer, draining))) => {}
             () = on_own_thread(Box::pin(self.clone().ship_snapshots(config.clone(), archive.clone()))) => {}
-            () = on_own_thread(Box::pin(self.clone().maintain(config.clone(), archive))) => {}
+            () = on_own_thread(Box::pin(self.clone().check_archive(config.clone(), archive.clone()))) => {}
+            () = on_own_thread(Box::pin(self.clone().prune(config.clone(), archive))) => {}
             () = self.limit_backlog(config) => {}
         }
+    }
+
+    fn gate(&self) -> &WriteGate {
+        self.node.shards.gate()
     }
 
     fn archive(&self) -> Option<Archive> {

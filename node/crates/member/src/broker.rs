@@ -34,8 +34,12 @@ impl Broker {
         Broker { router, heard: Arc::default(), groups: group::Groups::default() }
     }
 
-    /// Runs the timers of all shards until `stopping` becomes true.
+    /// Runs the timers of all shards while the cluster accepts writes, until `stopping` becomes true.
     pub(crate) async fn run(self, stopping: watch::Receiver<bool>) {
+        self.router.shards().gate().run_while_open(stopping, |ending| self.run_timers(ending)).await;
+    }
+
+    async fn run_timers(&self, stopping: watch::Receiver<bool>) {
         let serve = |shard: crate::subtree::ShardHandle| {
             let released = shard.released();
             let mut stopping = stopping.clone();

@@ -73,6 +73,12 @@ pub struct Config {
     /// Time to which `restore` restores a continuous backup, such as `"2026-12-01T09:41:00Z"`. Default: the latest time that
     /// all shards have.
     pub restore_until: Option<String>,
+    /// Starts the restored cluster read-only, until `banyan ctl promote`. Default false.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub restore_read_only: bool,
+    /// ID of a lost key-encryption key that the backup needs. The restored keys and device secrets are then unusable. Default:
+    /// such a restore fails.
+    pub restore_lost_key: Option<String>,
     /// Number of shards in a new cluster. Default 16.
     pub shards: u64,
     /// Replicas per shard in a new cluster. Default 3.
@@ -135,6 +141,8 @@ impl Default for Config {
             join: Vec::new(),
             restore: None,
             restore_until: None,
+            restore_read_only: false,
+            restore_lost_key: None,
             shards: founding.shards,
             replication_factor: founding.replication_factor,
             scl_id: founding.scl_id,

@@ -30,7 +30,7 @@ pub(crate) struct Devices {
 
 impl Devices {
     /// Runs until `stopping` becomes true.
-    pub(crate) async fn run(self, stopping: watch::Receiver<bool>) {
+    pub(crate) async fn run(&self, stopping: watch::Receiver<bool>) {
         let serve = |shard| self.serve(shard, stopping.clone());
         let on_panic = |panic| tracing::error!(%panic, "device management task panicked");
         let each = self.shards.run_each(stopping.clone(), serve, on_panic);

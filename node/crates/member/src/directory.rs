@@ -24,6 +24,7 @@ mod map;
 mod measured_size;
 mod merge;
 mod meta_group;
+mod mode;
 mod placer;
 mod reconcile;
 mod records;
@@ -44,6 +45,7 @@ pub use leave::was_emptied;
 pub use map::View;
 pub use recovery::RecoveryError;
 pub use restore::RestoreError;
+pub(crate) use restore::RestoreOptions;
 
 use banyan_backup::{Part, RestorePoint};
 use banyan_model::placement::{MergeProgress, MergeStep, NodeId, Shard, ShardId, SplitProgress, SplitStep};
@@ -417,13 +419,13 @@ impl Directory {
         store: Store,
         groups: Arc<Groups>,
     ) -> Result<Directory, DirectoryError> {
-        Directory::open_until(config, None, node, store, groups).await
+        Directory::open_with(config, &RestoreOptions::default(), node, store, groups).await
     }
 
-    /// Like [`Directory::open`], with the time to which `config.restore` is restored.
-    pub(crate) async fn open_until(
+    /// Like [`Directory::open`], with the options for `config.restore`.
+    pub(crate) async fn open_with(
         config: Config,
-        until: Option<banyan_model::Timestamp>,
+        options: &RestoreOptions,
         node: NodeId,
         store: Store,
         groups: Arc<Groups>,
@@ -435,7 +437,7 @@ impl Directory {
             config.founding.authorities.clone(),
         )?);
         let (cluster, book) = founding::stored(&store)?;
-        let restore = Restore::plan(&config, until, &store).await?;
+        let restore = Restore::plan(&config, options, &store).await?;
         let given_up = watch::Sender::new(recovery::given_up(&store)?);
         let inner = Inner {
             config,

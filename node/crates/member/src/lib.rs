@@ -4,7 +4,8 @@
 //! request from the gRPC port ([`rpc`]) through [`request`] to its shard and subtree ([`subtree`]), the only module
 //! that changes the tree, always through the log; notification delivery ([`delivery`]); work for managed devices
 //! (`devices`); members, shards and their placement ([`directory`]); M2M node keys ([`security`]), some of which other
-//! systems hand over ([`handover`]); continuous backup (`backup`). [`node`] assembles these modules.
+//! systems hand over ([`handover`]); continuous backup (`backup`); the read-only modes (`write_gate`). [`node`] assembles
+//! these modules.
 //! The rules of the tree are in `banyan-model`, which does not depend on them.
 //!
 //! This crate is internal: only the paths that `banyan` re-exports are covered by the compatibility promise.
@@ -27,3 +28,4 @@ pub mod security;
 pub mod subtree;
 pub mod task;
 pub mod telemetry;
+mod write_gate;

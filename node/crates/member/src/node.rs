@@ -16,7 +16,7 @@ use crate::{
     config::{Arguments, ConfigError, ValidConfig},
     delivery::Delivery,
     devices::Devices,
-    directory::{self, Directory, DirectoryError, View},
+    directory::{self, Directory, DirectoryError, RestoreOptions, View},
     handover,
     request::{RequestRouter, RightsCache},
     rpc,
@@ -35,7 +35,10 @@ use banyan_raft::{Group, Groups, Links};
 use banyan_storage::{DiskHealth, Fatal, KeyRange, OpenError, Store};
 use bytes::Bytes;
 use condition::NodeMonitor;
-use futures_util::future::BoxFuture;
+use futures_util::{
+    FutureExt,
+    future::{BoxFuture, join},
+};
 use std::{
     convert::Infallible,
     error::Error,
@@ -308,12 +311,17 @@ impl Node {
         let links = Links::new(config.raft.link_queue_bytes_max);
         let log_index_bytes = crate::config::memory::log_index_bytes(config.memory_bytes, &config.raft);
         let groups = Groups::new(id, store.clone(), links.clone(), config.raft);
+        let restore = RestoreOptions {
+            until: config.restore_until,
+            is_read_only: config.restore_read_only,
+            lost_key: config.restore_lost_key,
+        };
         let directory =
-            Directory::open_until(config.directory, config.restore_until, id, store.clone(), groups.clone())
-                .await?;
+            Directory::open_with(config.directory, &restore, id, store.clone(), groups.clone()).await?;
         let client = Client::new(config.client)?;
         let rights = Arc::new(RightsCache::new(&config.request));
         let shards = Shards::new(config.subtree, groups.clone(), store.clone(), rights.clone());
+        shards.gate().follow(directory.views());
         shards.cache_budget().set_bytes_max(crate::config::memory::read_cache_bytes(config.memory_bytes));
         banyan_net::resize_budget(
             shards.watch_budget(),
@@ -328,7 +336,8 @@ impl Node {
         rights.connect(&shards, client.clone());
         let router = RequestRouter::new(config.request, shards.clone(), directory.views(), client.clone());
         rights.reach_out(&router);
-        let keys = Keys::new(config.keys, &store, groups.clone()).map_err(StartError::Audit)?;
+        let keys = Keys::with_gate(config.keys, &store, groups.clone(), shards.gate().clone())
+            .map_err(StartError::Audit)?;
         router.keep_keys(keys.clone());
         let backups = Backups::new(
             config.backup,
@@ -405,10 +414,14 @@ impl Node {
             async move { match looks.await {} }
         });
         crate::task::spawn_in(&mut parts, {
-            let entering =
-                links::backfill_index(shards.clone(), indexed, directory.clone(), draining.subscribe());
+            let shards = shards.clone();
+            let directory = directory.clone();
+            let draining = draining.subscribe();
             async move {
-                entering.await;
+                let backfill = |ending| {
+                    links::backfill_index(shards.clone(), indexed.clone(), directory.clone(), ending)
+                };
+                shards.gate().run_while_open(draining, backfill).await;
                 std::future::pending().await
             }
         });
@@ -418,6 +431,8 @@ impl Node {
             let repairing = time::repair_gateway(shards.clone());
             crate::task::spawn_in(&mut parts, async move { match repairing.await {} });
         }
+        let fencing = backups.clone().keep_fences();
+        crate::task::spawn_in(&mut parts, async move { match fencing.await {} });
         let (shipping, shipped) = oneshot::channel();
         crate::task::spawn_in(&mut parts, {
             let backup = backups.run(draining.subscribe());
@@ -433,7 +448,12 @@ impl Node {
             let shards = shards.clone();
             let devices = Devices { shards, router: router.clone(), edges: delivery.edges(), positions };
             async move {
-                tokio::join!(delivery.run(draining.clone()), devices.run(draining));
+                let tasks = |ending: watch::Receiver<bool>| {
+                    // An earlier run may have taken signals that it has not served.
+                    devices.shards.signal_queues();
+                    join(delivery.run(ending.clone()), devices.run(ending)).map(drop)
+                };
+                devices.shards.gate().run_while_open(draining, tasks).await;
             }
         });
         let admin = operator_listener.map(|listener| {

@@ -10,6 +10,7 @@
 //! | ConnectedEdges | nodes, edges | the same edges, with their reports |
 //! | Admin | nodes; Status, Stored, Subscriptions and Explain: also edges | operator queries and commands |
 //! | Backup | nodes | continuous backup, and restores into the running cluster |
+//! | Failover | nodes | promotion, demotion, and the checks of the archive |
 //! | TimeRepair | nodes | the leader of a shard whose time is ahead |
 //! | Recovery | nodes | the metadata group, when members are permanently lost |
 //!
@@ -25,6 +26,7 @@ mod broker;
 mod changes;
 mod directory;
 mod egress;
+mod failover;
 mod neighbours;
 mod observe;
 mod peers;
@@ -47,8 +49,9 @@ use banyan_client::{Client, Tls};
 use banyan_proto::v1::{
     admin_server::AdminServer, backup_server::BackupServer, broker_server::BrokerServer,
     connected_edges_server::ConnectedEdgesServer, directory_server::DirectoryServer,
-    egress_server::EgressServer, observe_server::ObserveServer, raft_peer_server::RaftPeerServer,
-    recovery_server::RecoveryServer, submit_server::SubmitServer, time_repair_server::TimeRepairServer,
+    egress_server::EgressServer, failover_server::FailoverServer, observe_server::ObserveServer,
+    raft_peer_server::RaftPeerServer, recovery_server::RecoveryServer, submit_server::SubmitServer,
+    time_repair_server::TimeRepairServer,
 };
 use banyan_raft::Links;
 use std::{io, sync::Arc, time::Duration};
@@ -133,6 +136,12 @@ pub(crate) async fn serve_all(
     let submit = submit::Service { router, guard, stopping: stopping.clone() };
     let raft_peer =
         raft_peer::Service { directory: directory.clone(), links, guard, stopping: stopping.clone() };
+    let failover = backups.clone().map(|backups| failover::Service {
+        backups,
+        client: client.clone(),
+        guard,
+        stopping: stopping.clone(),
+    });
     let copies = Arc::new(Semaphore::new(1));
     let admin = admin::Service {
         shards: submit.router.shards().clone(),
@@ -163,6 +172,7 @@ pub(crate) async fn serve_all(
         .add_service(TimeRepairServer::new(time_repair))
         .add_service(AdminServer::new(admin))
         .add_optional_service(backup.map(BackupServer::new))
+        .add_optional_service(failover.map(FailoverServer::new))
         .add_service(RecoveryServer::new(recovery));
     match tls {
         None => {

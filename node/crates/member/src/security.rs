@@ -20,6 +20,7 @@ mod ledger;
 mod operator;
 mod reconcile;
 mod replica;
+mod restored;
 mod seal;
 mod storage_keys;
 mod tokens;
@@ -31,7 +32,11 @@ pub(crate) use device_secrets::DeviceSecrets;
 pub use kek::{FileKeys, KekError, KeyEncryption};
 pub use ledger::names_an_scl;
 
-use crate::{clock, directory::KEYS_GROUP};
+use crate::{
+    clock,
+    directory::KEYS_GROUP,
+    write_gate::{WriteGate, WriteKind},
+};
 use audit::{Audit, AuditError, Event};
 use banyan_model::{
     Timestamp,
@@ -98,6 +103,7 @@ pub struct Keys {
 struct Inner {
     config: Config,
     groups: Arc<Groups>,
+    gate: Arc<WriteGate>,
     state: GroupState,
     ring: Arc<RevocationHistory>,
     audit: Audit,
@@ -154,9 +160,20 @@ impl Keys {
     /// # Errors
     /// The thread for the audit log could not be started.
     pub fn new(config: Config, store: &Store, groups: Arc<Groups>) -> io::Result<Keys> {
+        Keys::with_gate(config, store, groups, Arc::default())
+    }
+
+    /// Like [`Keys::new`], with the gate that the cluster's mode controls.
+    pub(crate) fn with_gate(
+        config: Config,
+        store: &Store,
+        groups: Arc<Groups>,
+        gate: Arc<WriteGate>,
+    ) -> io::Result<Keys> {
         let audit = Audit::open(&config.audit)?;
         let inner = Inner {
             groups,
+            gate,
             state: store.state(GroupId(KEYS_GROUP)),
             ring: Arc::default(),
             audit,
@@ -199,7 +216,11 @@ impl Keys {
         let replica = Arc::new(KeysReplica::new(state.clone(), ring.clone()));
         let started = groups.start(GroupId(KEYS_GROUP), replica).await?;
         *group.write() = Some(started.clone());
-        tokio::spawn(reconcile::run(Arc::downgrade(&self.inner), started.leadership()));
+        tokio::spawn(reconcile::run(
+            Arc::downgrade(&self.inner),
+            self.inner.gate.clone(),
+            started.leadership(),
+        ));
         Ok(started)
     }
 }
@@ -240,6 +261,13 @@ impl Inner {
     /// Proposes a command and waits until it is applied.
     async fn propose(&self, mut kind: Kind) -> Result<keys_outcome::Kind, KeysError> {
         let group = self.leading()?;
+        let write_kind = match kind {
+            Kind::Revoke(_) | Kind::RevokeToken(_) | Kind::DeviceNotices(_) | Kind::RecordAudit(_) => {
+                WriteKind::Correction
+            }
+            _ => WriteKind::Ordinary,
+        };
+        let _permit = self.gate.admit(write_kind).map_err(|closed| KeysError::Busy(closed.why))?;
         let has_registry = group.uses_later(LaterFeature::DeviceRegistry);
         if !has_registry && matches!(kind, Kind::DeviceNotices(_) | Kind::RecordAudit(_)) {
             return Err(KeysError::Busy("the key group does not use the device registry yet"));

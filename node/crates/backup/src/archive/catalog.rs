@@ -17,7 +17,7 @@ use std::{
 };
 
 /// Number of concurrent reads of headers, and of whole segments.
-const HEADER_READS: usize = 32;
+pub(super) const HEADER_READS: usize = 32;
 pub(super) const SEGMENT_READS: usize = 4;
 
 /// A snapshot and the log that follows it.
@@ -129,7 +129,8 @@ impl Catalog {
         Ok(self)
     }
 
-    fn add(&mut self, id: Id, written_ms: i64, header: SegmentHeader, mut offset: u64) {
+    /// Adds a header. Those of one node must arrive in the order in which it has written them.
+    pub(super) fn add(&mut self, id: Id, written_ms: i64, header: SegmentHeader, mut offset: u64) {
         self.cluster = header.cluster;
         self.settings = header.settings.unwrap_or_default();
         for run in header.runs.iter().filter(|_| !self.is_outline) {

@@ -143,6 +143,11 @@ impl RestorePoint {
     }
 }
 
+/// Returns the archive from which a state is restored; `None` for a full backup.
+pub fn restored_archive(point: &RestorePoint) -> Option<&Archive> {
+    point.logs.as_ref().map(|logs| &logs.archive)
+}
+
 impl Archive {
     /// Like [`RestorePoint::open`], for this archive.
     ///

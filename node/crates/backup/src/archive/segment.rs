@@ -183,6 +183,13 @@ impl SegmentWriter {
     }
 }
 
+/// Makes the next segment a checkpoint, unless the writer has had one after a time.
+pub fn checkpoint_after(writer: &mut SegmentWriter, time_ms: i64) {
+    if writer.checkpoint_ms <= time_ms {
+        writer.checkpoint_ms = 0;
+    }
+}
+
 fn encode_header(header: &SegmentHeader) -> Vec<u8> {
     let header = header.encode_to_vec();
     let length = u32::try_from(header.len()).expect("a header is far smaller than 4 GiB");

@@ -1,3 +1,5 @@
+mod lineage;
+mod monitor;
 mod setback;
 
 use super::*;

@@ -1,15 +1,25 @@
-//! The operations on a location that only an archive needs: subdirectories, listing, partial reads and deletion.
+//! The operations on a location that only an archive needs: subdirectories, listing, partial reads, conditional writes and
+//! deletion.
 
-use super::{Bucket, Cause, Place, RANGE_TRIES, is_permanent};
+use super::{Bucket, Cause, Place, RANGE_TRIES, create_private, is_permanent};
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use object_store::{GetOptions, ObjectStore, aws::AmazonS3, path::Path};
+use object_store::{GetOptions, ObjectStore, PutMode, aws::AmazonS3, path::Path};
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     fs::{self, File},
-    io::{self, Read, Seek, SeekFrom},
+    io::{self, Read, Seek, SeekFrom, Write},
     ops::Range,
+    os::unix::fs::MetadataExt,
 };
+
+/// What a listing shows of a file. It changes when the file is written again.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Version {
+    pub(crate) bytes: u64,
+    /// The time of the last change in a directory, and a digest of the ETag in a bucket.
+    tag: i64,
+}
 
 impl Place {
     /// Returns a subdirectory.
@@ -61,6 +71,59 @@ impl Place {
         let listed = bucket.store.list_with_offset(Some(&bucket.prefix), &bucket.prefix.clone().join(name));
         let names = listed.map_ok(|object| object.location.filename().unwrap_or_default().to_owned());
         Ok(names.try_collect().await?)
+    }
+
+    /// Like [`Place::list_after`], with the version of each file.
+    pub(crate) async fn versions_after(&self, name: &str) -> Result<BTreeMap<String, Version>, Cause> {
+        match self {
+            Place::Folder(dir) => {
+                let mut versions = BTreeMap::new();
+                for file in self.list_after(name).await? {
+                    if let Some(meta) = if_found(fs::metadata(dir.join(&file)))? {
+                        let tag = meta.mtime().wrapping_mul(1_000_000_000).wrapping_add(meta.mtime_nsec());
+                        versions.insert(file, Version { bytes: meta.len(), tag });
+                    }
+                }
+                Ok(versions)
+            }
+            Place::Bucket(bucket) => {
+                let listed =
+                    bucket.store.list_with_offset(Some(&bucket.prefix), &bucket.prefix.clone().join(name));
+                let versions = listed.map_ok(|object| {
+                    let tag = crc32fast::hash(object.e_tag.unwrap_or_default().as_bytes()).into();
+                    let file = object.location.filename().unwrap_or_default().to_owned();
+                    (file, Version { bytes: object.size, tag })
+                });
+                Ok(versions.try_collect().await?)
+            }
+        }
+    }
+
+    /// Writes a small file atomically, unless it exists. `writer` distinguishes concurrent callers.
+    pub(crate) async fn create(&self, file: &str, bytes: Vec<u8>, writer: u64) -> Result<(), Cause> {
+        match self {
+            Place::Folder(dir) => {
+                let draft = dir.join(format!("{file}.{writer:016x}.draft"));
+                let mut content = create_private(&draft)?;
+                content.write_all(&bytes)?;
+                content.sync_all()?;
+                // Unlike a rename, a link never replaces a file.
+                let linked = fs::hard_link(&draft, dir.join(file));
+                fs::remove_file(&draft)?;
+                File::open(dir)?.sync_all()?;
+                match linked {
+                    Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error.into()),
+                    _ => Ok(()),
+                }
+            }
+            Place::Bucket(bucket) => {
+                let path = bucket.prefix.clone().join(file);
+                match bucket.store.put_opts(&path, bytes.into(), PutMode::Create.into()).await {
+                    Ok(_) | Err(object_store::Error::AlreadyExists { .. }) => Ok(()),
+                    Err(error) => Err(error.into()),
+                }
+            }
+        }
     }
 
     /// Returns the part of a range that a file has, and the size of the file; `None` if it does not exist.

@@ -36,6 +36,7 @@ const CONNECTION_WINDOW_MAX: u32 = (1 << 31) - 1;
 pub(crate) struct ClientState {
     pub(super) config: Config,
     pub(super) map: watch::Sender<Option<Arc<Map>>>,
+    pub(crate) history: RwLock<crate::failover::History>,
     pub(super) links: RwLock<HashMap<NodeId, Arc<NodeLink>>>,
     leaders: Mutex<HashMap<ShardId, NodeId>>,
     /// The address and channel of each node, shared by all watch streams.
@@ -60,6 +61,7 @@ impl ClientState {
     pub(super) fn new(config: Config) -> ClientState {
         ClientState {
             map: watch::Sender::new(None),
+            history: RwLock::default(),
             links: RwLock::default(),
             leaders: Mutex::default(),
             observer_channels: Mutex::default(),
@@ -157,7 +159,8 @@ impl ClientState {
 
     /// Publishes a newer map: opens streams to new members, and closes those of members that left or changed their
     /// address.
-    pub(super) fn publish(&self, map: Map) {
+    pub(super) fn publish(&self, map: Map, history: crate::failover::History) {
+        *self.history.write() = history;
         let mut links = self.links.write();
         links.retain(|node, link| map.members.get(node).is_some_and(|member| member.address == link.address));
         for (node, member) in &map.members {

@@ -14,6 +14,7 @@ export interface Overview {
   epoch: number;
   totals: { nodes: number; groups: number; asleep: number; moving: number; troubled: number; disk_bytes: number; entries_per_second: number };
   problems: { silent: Some<string>; not_ready: Some<{ address: string; why: string }>; leaderless: Some<string> };
+  failover: { backup: { restorable_until: string | null; keys: { id: string }[] } | null; recovery_problems: string[] };
   nodes: Page<Member>;
   groups: Page<Group>;
   /** Of the nodes that the groups of this page are on. */

@@ -52,6 +52,10 @@ function overview(query: URLSearchParams): Overview {
       not_ready: { count: 0, first: [] },
       leaderless: { count: LEADERLESS, first: five.map(shard => `shard ${shard}`) },
     },
+    failover: {
+      backup: { restorable_until: new Date(Date.now() - 300_000).toISOString(), keys: [{ id: "3f9a1c0be2d47a65" }] },
+      recovery_problems: ["backup: the archive receives nothing from shard 0"],
+    },
     nodes: cut(NODES, query.get("nodes"), member),
     groups,
     addresses: Object.fromEntries(groups.rows.flatMap(({ group }) => holders(group)).map(node => [number(node), address(node)])),
@@ -66,6 +70,8 @@ test("a large cluster is shown page by page", async ({ page }) => {
   const groups = page.getByRole("table", { name: "Groups" }).locator("tbody tr");
   await expect(page.getByRole("status")).toContainText(/7 nodes are not responding: .*:7000 and 2 more\./);
   await expect(page.getByRole("status")).toContainText("shard 4 and 1 more.");
+  await expect(page.getByRole("status")).toContainText("Backup: the archive receives nothing from shard 0.");
+  await expect(page.getByText("needs key 3f9a1c0be2d47a65")).toBeVisible();
   await expect(nodes).toHaveCount(ROWS);
   await expect(groups).toHaveCount(ROWS);
   await expect(groups.first().getByRole("link")).toHaveText(["banyan-node-0", "banyan-node-1", "banyan-node-2"]);

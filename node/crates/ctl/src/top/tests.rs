@@ -93,6 +93,7 @@ fn said(node: u64, seconds: u64) -> NodeStatus {
     let results = [("confirmed", 30 * seconds), ("failed", node % 2 * seconds), ("given_up", node)];
     NodeStatus {
         clocks: Vec::new(),
+        archive: None,
         node: Some(directory().members[node as usize - 1].clone()),
         directory: Some(directory()),
         groups: groups.filter(|group| node < 4 || group.group == 0).collect(),

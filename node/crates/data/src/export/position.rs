@@ -3,6 +3,7 @@
 use super::{ExportError, failed};
 use crate::DataError;
 use banyan_backup::Place;
+use banyan_http::internal::ClusterHistory;
 use banyan_model::Timestamp;
 use serde_json::{Value, json};
 use std::path::Path;
@@ -18,6 +19,24 @@ pub(super) struct Position {
     pub(super) exported: Timestamp,
     /// The end of the window that is being exported.
     pub(super) started: Option<Timestamp>,
+    /// The cluster from which the rows came; `None` until an edge of release 0.5.0 or later has named it.
+    pub(super) cluster: Option<u64>,
+}
+
+impl Position {
+    /// Returns the position from which an export continues in another cluster. Arrivals after the fork are exported again,
+    /// because the new cluster has others than the old one.
+    pub(super) fn moved_to(&self, history: &ClusterHistory) -> Position {
+        let fork = history
+            .fork
+            .filter(|fork| self.cluster.is_some() && history.parent == self.cluster && *fork < self.exported);
+        Position {
+            readings: self.readings.clone(),
+            exported: fork.unwrap_or(self.exported),
+            started: self.started.filter(|_| fork.is_none()),
+            cluster: Some(history.cluster),
+        }
+    }
 }
 
 pub(super) struct PositionFile {
@@ -59,9 +78,9 @@ impl PositionFile {
 
     pub(super) async fn write(
         &self,
-        Position { readings, exported, started }: &Position,
+        Position { readings, exported, started, cluster }: &Position,
     ) -> Result<(), ExportError> {
-        let document = json!({ "readings": readings, "exported": exported.to_string(), "started": started.map(|time| time.to_string()) });
+        let document = json!({ "readings": readings, "exported": exported.to_string(), "started": started.map(|time| time.to_string()), "cluster": cluster.map(|id| format!("{id:016x}")) });
         let written = self.place.put(&self.name, format!("{document}\n").into_bytes()).await;
         written.map_err(|error| failed(format!("write {}/{}", self.place, self.name), error))
     }
@@ -71,7 +90,9 @@ fn decode(bytes: &[u8]) -> Option<Position> {
     let document: Value = serde_json::from_slice(bytes).ok()?;
     let time = |name: &str| Timestamp::parse(document[name].as_str()?);
     let started = if document["started"].is_null() { None } else { Some(time("started")?) };
+    let cluster = document["cluster"].as_str().map(|id| u64::from_str_radix(id, 16)).transpose().ok()?;
     Some(Position {
+        cluster,
         readings: document["readings"].as_str()?.to_owned(),
         exported: time("exported")?,
         started,

@@ -8,7 +8,7 @@ use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 /// Methods of the resource tree.
 const METHODS: &str = "GET, HEAD, POST, PUT, DELETE";
 /// Headers that scripts may read, in addition to the CORS-safelisted ones.
-const EXPOSED: &str = "Location, Link, ETag, Retry-After, WWW-Authenticate, Allow, X-Banyan-Members-Failed, Content-Location, X-M2M-RI, X-M2M-RSC, X-M2M-RVI, X-M2M-CTS, X-M2M-CTO";
+const EXPOSED: &str = "Location, Link, ETag, Retry-After, WWW-Authenticate, Allow, X-Banyan-Members-Failed, X-Banyan-Cluster, Content-Location, X-M2M-RI, X-M2M-RSC, X-M2M-RVI, X-M2M-CTS, X-M2M-CTO";
 /// Seconds for which a browser caches a preflight response.
 const PREFLIGHT_MAX_AGE: &str = "600";
 /// Origins whose pages may send requests: `https://app.example.com`, `http://localhost:*`, or `*` for all.

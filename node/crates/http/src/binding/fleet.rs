@@ -29,6 +29,8 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         let scope = request.target.parent().unwrap_or_default();
         let parsed = parse(&request, head, context);
         let selection = parsed.clone().map(|(selection, _)| selection);
+        // Read first, so that rows from before a promotion are not taken for those of a promoted cluster.
+        let history = self.history.as_ref().map(|source| source.0());
         let response = async {
             let rows = self.handler.fleet(request, selection).await?;
             let (selection, format) = parsed?;
@@ -37,7 +39,11 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             let media_type = writer.media_type();
             let body =
                 ResponseBody::stream(writer.begin().into(), readings::chunks(Box::pin(rows), writer, format));
-            Ok::<_, ResponsePrimitive>(readings::with_headers(body, format, media_type, &scope))
+            let mut response = readings::with_headers(body, format, media_type, &scope);
+            if let Some(history) = history {
+                response.headers_mut().insert(names::CLUSTER, history.header());
+            }
+            Ok::<_, ResponsePrimitive>(response)
         };
         response.await.map_or_else(|response| HandlerOutcome::Ours(response.into()), HandlerOutcome::Whole)
     }

@@ -24,8 +24,6 @@ pub(super) struct State {
     pub(super) cursors: BTreeMap<u64, ShippingCursor>,
     /// Snapshots that are stored, but that no cursor refers to yet.
     pub(super) uploaded: BTreeMap<u64, UploadedSnapshot>,
-    /// Snapshots that have disappeared from the archive.
-    pub(super) lost: BTreeMap<u64, v1::ArchivedSnapshot>,
     /// Groups whose leaders lack entries that this node may have.
     pub(super) requested: BTreeSet<u64>,
     /// True if the last upload of a segment has succeeded.

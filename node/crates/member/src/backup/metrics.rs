@@ -60,6 +60,15 @@ impl Backups {
         let Counters { uploads, uploaded_bytes, failures, gaps, backlog_bytes, complete_ms } = &self.counters;
         let help = "Time since the latest moment to which all groups on this node can be restored.";
         page.gauge("backup_lag_seconds", help, age(complete_ms.lock().values().min().copied()))?;
+        let check = self.last_check().unwrap_or_default();
+        let help = "Latest time that reading the archive back has shown to be restorable, in Unix seconds; 0 if there is none.";
+        page.gauge("backup_restorable_timestamp_seconds", help, check.until_ms / 1_000)?;
+        let help = "Problems that keep the current time from being restorable.";
+        page.gauge("backup_problems", help, check.problems.len())?;
+        let help = "Key-encryption keys that restorable times need, and that the nodes do not have.";
+        page.gauge("backup_missing_keys", help, check.keys.iter().filter(|key| key.is_missing).count())?;
+        let help = "Whether the cluster rejects writes because it is restored, demoted or fenced.";
+        page.gauge("read_only", help, u64::from(self.gate().is_read_only()))?;
         let value = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         page.gauge(
             "backup_backlog_bytes",

@@ -6,9 +6,9 @@ use crate::{
     security::Keys,
     subtree::RebuiltShard,
 };
-use banyan_backup::{Part, RestorePoint};
+use banyan_backup::{Part, RestorePoint, internal::key_id};
 use banyan_model::{Scl, Timestamp, placement::Shard};
-use banyan_proto::release::LaterFeature;
+use banyan_proto::{release::LaterFeature, v1};
 use banyan_raft::Replay;
 use futures_util::TryStreamExt;
 use std::{
@@ -28,6 +28,8 @@ impl Backups {
         part: Part,
     ) -> Result<(), Cause> {
         let renews_names = LaterFeature::Restore.is_in(&view.state.features);
+        let forgets_packet_ids = LaterFeature::ReadOnly.is_in(&view.state.features);
+        let restored = view.state.restored.clone().unwrap_or_default();
         on_own_thread(Box::pin(async move {
             let mut logged = Instant::now();
             let progress = |done, total| {
@@ -39,6 +41,7 @@ impl Backups {
             };
             if part.group == KEYS_GROUP {
                 apply_log(self.node.keys.replay(part.index)?, &point, &part, progress).await?;
+                check_data_key(&self.node.keys, &restored)?;
             } else {
                 let rebuilt = self.node.shards.rebuild(&self.node.store, &shard, original_scl(&point));
                 apply_log(rebuilt.replay(part.index)?, &point, &part, progress).await?;
@@ -46,11 +49,37 @@ impl Backups {
                 if renews_names {
                     rebuilt.renew_names()?;
                 }
+                if forgets_packet_ids {
+                    rebuilt.forget_packet_ids()?;
+                }
             }
             Ok(self.node.store.state(part.group).make_durable()?)
         }))
         .await
     }
+}
+
+/// Rejects a restored key group whose secrets this node cannot decrypt, unless the operator has accepted their loss.
+fn check_data_key(keys: &Keys, restored: &v1::Restored) -> Result<(), Cause> {
+    let Some(key) = keys.stored_data_key()? else { return Ok(()) };
+    let id = key_id(&key.kek);
+    if id == restored.lost_key {
+        tracing::warn!(
+            key = id,
+            "the restored keys and device secrets are unusable, because their key is lost"
+        );
+        keys.remove_data_key();
+        return Ok(());
+    }
+    // Earlier releases let a cluster without `keys.kek` restore everything but the secrets.
+    if keys.can_unwrap(&key) || !keys.has_kek() && !restored.is_read_only {
+        return Ok(());
+    }
+    Err(format!(
+        "its secrets need the key-encryption key {id}, which is neither `keys.kek` nor in `keys.kek_old`: add that key. If it is \
+         lost, empty the data directories of all initial members, and set restore_lost_key = \"{id}\""
+    )
+    .into())
 }
 
 /// Returns the names with which the entries were first applied. A restored cluster may have other authorities.

@@ -2,7 +2,7 @@
 
 use super::{Backups, Cause, Config, cursors::UploadedSnapshot, snapshots::is_from_the_future};
 use crate::clock;
-use banyan_backup::{NewRun, SegmentWriter};
+use banyan_backup::{NewRun, SegmentWriter, internal::checkpoint_after};
 use banyan_model::placement::Shard;
 use banyan_program::backoff;
 use banyan_proto::v1::{ShardExtent, ShippingCursor};
@@ -198,6 +198,9 @@ impl Shipper<'_> {
     }
 
     async fn upload(&mut self, runs: Vec<NewRun>, bytes: usize, complete_ms: i64) -> Result<(), Cause> {
+        if let Some(fault_ms) = self.backups.fault_ms() {
+            checkpoint_after(&mut self.writer, fault_ms);
+        }
         let limit = UPLOAD_TIMEOUT + Duration::from_secs((bytes / SLOWEST_BYTES_PER_SECOND) as u64);
         let upload = timeout(limit, self.writer.write(runs, complete_ms, clock::now().0)).await;
         let advanced =
@@ -239,7 +242,7 @@ impl Shipper<'_> {
         let is_lost = known
             .as_ref()
             .and_then(|known| known.snapshot.as_ref())
-            .is_some_and(|own| state.lost.get(&id) == Some(own) || is_from_the_future(own, clock::now().0));
+            .is_some_and(|own| self.backups.is_broken(id, own) || is_from_the_future(own, clock::now().0));
         drop(state);
         if seen.led_term.is_none() || known.is_some() && !is_lost {
             return known;

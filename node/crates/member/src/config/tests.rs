@@ -90,6 +90,7 @@ fn an_error_names_the_invalid_setting() {
         (&format!("{sound}[backup]\nlog = \"gs://bucket\""), "backup.log: must be s3://bucket/prefix or"),
         (&format!("{sound}[backup]\ninterval_ms = 0"), "backup.interval_ms: must be between 100 and"),
         (&format!("{sound}restore_until = \"2026-12-01T09:41:00Z\""), "restore_until: needs `restore`"),
+        (&format!("{sound}restore_read_only = true"), "restore_read_only: needs `restore`"),
         (
             &format!("{sound}restore = \"b\"\nrestore_until = \"2026-12-01T09:41:00\""),
             "restore_until: must be a time with a zone",

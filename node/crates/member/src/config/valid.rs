@@ -35,6 +35,8 @@ pub struct ValidConfig {
     pub client: banyan_client::Config,
     pub backup: Option<backup::Config>,
     pub restore_until: Option<Timestamp>,
+    pub restore_read_only: bool,
+    pub restore_lost_key: Option<String>,
 }
 
 impl Config {
@@ -104,6 +106,14 @@ impl Config {
         check_delivery(&delivery)?;
         let client = self.client(&directory);
         client.validate()?;
+        for (setting, is_set) in [
+            ("restore_read_only", self.restore_read_only),
+            ("restore_lost_key", self.restore_lost_key.is_some()),
+        ] {
+            if is_set && self.restore.is_none() {
+                return Err(setting_error(setting, "needs `restore`; set both or neither"));
+            }
+        }
         Ok(ValidConfig {
             data,
             listen,
@@ -125,6 +135,8 @@ impl Config {
             client,
             backup: self.backup.checked()?,
             restore_until: self.restore_time()?,
+            restore_read_only: self.restore_read_only,
+            restore_lost_key: self.restore_lost_key.clone(),
         })
     }
 

@@ -162,7 +162,8 @@ fn digest(config: &Config, restored: Option<&v1::Restored>) -> u64 {
         settings: Some(settings(config, 0)),
         // The message is only hashed, so an unrelated numeric field can carry the number of shards.
         epoch: founding.shards,
-        restored: restored.cloned(),
+        // The members may have mounted the archive at different paths.
+        restored: restored.map(|restored| v1::Restored { archive: String::new(), ..restored.clone() }),
         ..Default::default()
     };
     xxh3_64(&settings.encode_to_vec()).max(1)

@@ -11,7 +11,9 @@
 //! is loaded into a node that already has a cluster.
 
 use super::{Config, Directory, DirectoryError, FoundingSettings, Shards, View, features, founding};
-use banyan_backup::{ArchiveError, Backup, Fault, OpenError, Place, PlaceError, RestorePoint};
+use banyan_backup::{
+    ArchiveError, Backup, Fault, OpenError, Place, PlaceError, RestorePoint, internal::restored_archive,
+};
 use banyan_model::{
     Timestamp,
     path::Slot,
@@ -86,6 +88,15 @@ fn list(faults: &[Fault]) -> String {
     faults.iter().map(Fault::to_string).collect::<Vec<_>>().join("; ")
 }
 
+/// The settings of a restore that the released [`Config`] cannot hold.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct RestoreOptions {
+    pub(crate) until: Option<Timestamp>,
+    pub(crate) is_read_only: bool,
+    /// The ID of the key-encryption key whose loss is accepted.
+    pub(crate) lost_key: Option<String>,
+}
+
 /// This node's restore state.
 #[derive(Default)]
 pub(super) struct Restore {
@@ -99,9 +110,10 @@ impl Restore {
     /// Decides what to restore, from the settings and the stored state.
     pub(super) async fn plan(
         config: &Config,
-        until: Option<Timestamp>,
+        options: &RestoreOptions,
         store: &Store,
     ) -> Result<Restore, DirectoryError> {
+        let until = options.until;
         let stored = founding::stored_state(store)?;
         // A node that joins or has joined gets all data from the other members.
         if founding::has_joined(store) || stored.is_none() && !config.founds() {
@@ -113,7 +125,11 @@ impl Restore {
             let point = RestorePoint::open(place, None, until, None).await.map_err(unusable)?;
             let backup = point.snapshots();
             agree(&config.founding, backup)?;
+            let archive = restored_archive(&point).filter(|_| options.is_read_only);
             let from = v1::Restored {
+                is_read_only: options.is_read_only,
+                archive: archive.map(|archive| absolute(archive.place())).unwrap_or_default(),
+                lost_key: options.lost_key.clone().unwrap_or_default(),
                 manifest: backup.digest().to_owned(),
                 cluster: backup.manifest().about.cluster,
                 until_ms: point.until().map_or(0, |until| until.0),
@@ -143,6 +159,14 @@ impl Restore {
             return Err(RestoreError::Another { cluster }.into());
         }
         Ok(Restore { from: Some(from), point: None })
+    }
+}
+
+/// Returns an address that does not depend on the working directory.
+fn absolute(place: &Place) -> String {
+    match place {
+        Place::Folder(dir) => std::path::absolute(dir).as_deref().unwrap_or(dir).display().to_string(),
+        Place::Bucket(_) => place.to_string(),
     }
 }
 
@@ -219,8 +243,10 @@ impl Directory {
             founded_at_ms: backup_settings.founded_at_ms,
         };
         let shards: Vec<Shard> = shards.map(shard).collect();
+        let is_read_only = restore.from.as_ref().is_some_and(|from| from.is_read_only);
         Some(v1::DirectoryState {
             cluster,
+            mode: if is_read_only { v1::ClusterMode::Restored } else { v1::ClusterMode::Active }.into(),
             shards: shards.iter().map(Into::into).collect(),
             keys: Some(super::shards::keys_group_after(&shards, &nodes, factor)),
             // The backup's SCLs may be missing from the index of SCLs by `link`.

@@ -9,6 +9,7 @@ use crate::{
     rpc::Operator,
     security::Keys,
     subtree::{Shards, SubscriptionBacklog},
+    write_gate::{self, Fence},
 };
 use banyan_metrics::{Page, ProcessUsage};
 use banyan_model::{
@@ -137,6 +138,9 @@ impl Probe for NodeMonitor {
         if !crate::clock::is_confirmed() {
             return Some("no other member has confirmed the time; synchronize the clocks".to_owned());
         }
+        if self.shards.gate().fence() == Fence::Unchecked {
+            return Some(write_gate::UNCHECKED.to_owned());
+        }
         // Ignore a shard that a split has just created: until its first election, it would make every node not ready.
         let mine = |shard: &&Shard| shard.replicas.contains(&self.directory.node()) && !shard.is_unborn();
         view.map.shards.shards.iter().filter(mine).find_map(|shard| {
@@ -224,6 +228,7 @@ impl Operator for NodeMonitor {
                 }),
                 process: Some(self.process()),
                 clocks: self.wrong_clocks(),
+                archive: self.backups.last_check(),
                 deliveries: Some(v1::DeliveryStatus {
                     edges: *self.edges.borrow() as u64,
                     queues: self.deliveries.queues(),

@@ -2,10 +2,13 @@
 //! removes expired records.
 
 use super::{Inner, KeysError, audit::Event, ledger::SWEEP_MAX, storage_keys};
-use crate::clock;
+use crate::{clock, write_gate::WriteGate};
 use banyan_proto::v1::{self, keys_command::Kind, keys_outcome};
 use banyan_raft::Leadership;
-use std::{sync::Weak, time::Duration};
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
 use tokio::{sync::watch, time::sleep};
 
 /// Interval between sweeps for expired records.
@@ -13,9 +16,18 @@ const SWEEP_EVERY: Duration = Duration::from_secs(30);
 /// Delay before a failed step is retried.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-pub(super) async fn run(keys: Weak<Inner>, mut leadership: watch::Receiver<Leadership>) {
+pub(super) async fn run(
+    keys: Weak<Inner>,
+    gate: Arc<WriteGate>,
+    mut leadership: watch::Receiver<Leadership>,
+) {
     let mut is_told = false;
     loop {
+        tokio::select! {
+            () = gate.opened() => {}
+            // The replica has stopped.
+            _ = leadership.wait_for(|_| false) => return,
+        }
         if leadership.wait_for(|now| now.ready).await.is_err() {
             return;
         }

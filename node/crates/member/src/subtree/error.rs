@@ -1,5 +1,6 @@
 //! Shard errors, grouped by what the caller should do next.
 
+use crate::write_gate::Closed;
 use banyan_model::placement::NodeId;
 use banyan_raft::{NotLeader, ProposeError};
 use std::time::Duration;
@@ -48,6 +49,12 @@ impl From<ProposeError> for ShardError {
             }
             ProposeError::Stopped => ShardError::NotLeader { leader: None },
         }
+    }
+}
+
+impl From<Closed> for ShardError {
+    fn from(Closed { why, retry_after }: Closed) -> ShardError {
+        ShardError::Busy { retry_after, why }
     }
 }
 

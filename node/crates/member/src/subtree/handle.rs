@@ -18,6 +18,7 @@ use super::{
         view::{View, ViewError},
     },
 };
+use crate::write_gate::{WriteGate, WriteKind};
 use banyan_model::{
     Command, Entity, Operation, Path, RequestId, ResponsePrimitive, Scl, SubtreeRoot,
     path::Slot,
@@ -55,8 +56,9 @@ pub(super) struct Inner {
     pub(super) rights: Arc<dyn Rights>,
     pub(super) remote_rights: RemoteRights,
     pub(super) subtrees: SubtreeRegistry,
-    /// `actors`, `listings` and `metrics` are shared by all shards of the node.
+    /// `actors`, `gate`, `listings` and `metrics` are shared by all shards of the node.
     pub(super) actors: Arc<Actors>,
+    pub(super) gate: Arc<WriteGate>,
     pub(super) listings: FairPool,
     pub(super) metrics: Arc<Metrics>,
     pub(super) limit_usage: Arc<LimitUsage>,
@@ -203,6 +205,12 @@ impl ShardHandle {
     }
 
     pub(super) async fn propose(&self, command: Bytes) -> Result<Bytes, ShardError> {
+        let _permit = self.inner.gate.admit(WriteKind::Ordinary)?;
+        self.propose_in_any_mode(command).await
+    }
+
+    /// Proposes an entry that changes no data, or for which the caller has a permit.
+    pub(super) async fn propose_in_any_mode(&self, command: Bytes) -> Result<Bytes, ShardError> {
         require_confirmed_time()?;
         let (response, answered) = oneshot::channel();
         self.inner.group.propose(command, move |outcome| {

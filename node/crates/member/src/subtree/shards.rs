@@ -19,6 +19,7 @@ use super::{
     storage::{QuotaLedger, StorageLimits},
     supervisor::{self, STOP_TIMEOUT, Supervisor},
 };
+use crate::write_gate::WriteGate;
 use banyan_model::{
     Path, Scl,
     placement::{Shard, ShardId, SlotHistogram},
@@ -66,6 +67,7 @@ struct Node {
     store: Store,
     rights: Arc<RemoteRights>,
     actors: Arc<Actors>,
+    gate: Arc<WriteGate>,
     listings: FairPool,
     metrics: Arc<Metrics>,
     limits: Arc<StorageLimits>,
@@ -92,6 +94,7 @@ impl Shards {
                 store,
                 rights: Arc::new(RemoteRights::new(rights)),
                 actors: Arc::default(),
+                gate: Arc::default(),
                 listings,
                 metrics: Arc::default(),
                 limits: Arc::default(),
@@ -158,6 +161,7 @@ impl Shards {
             remote_rights: RemoteRights::clone(&node.rights),
             subtrees: SubtreeRegistry::new(&node.config),
             actors: node.actors.clone(),
+            gate: node.gate.clone(),
             listings: node.listings.clone(),
             metrics: node.metrics.clone(),
             limit_usage: node.limit_usage.clone(),
@@ -252,6 +256,16 @@ impl Shards {
     /// Returns the actors of the administrative changes that are in progress.
     pub(crate) fn actors(&self) -> &Arc<Actors> {
         &self.node.actors
+    }
+
+    /// Returns the gate through which all writes of this node pass.
+    pub(crate) fn gate(&self) -> &Arc<WriteGate> {
+        &self.node.gate
+    }
+
+    /// Makes the leaders check all their notifications and commands.
+    pub(crate) fn signal_queues(&self) {
+        self.all().iter().for_each(|shard| shard.inner.signals.add_all());
     }
 
     /// Writes the metrics of the subtrees and containers that are closest to a limit.

@@ -128,7 +128,7 @@ impl Feeds {
         let map = self.client.map().borrow().clone();
         let mut state = self.state.lock();
         let State { shards, filters, connections } = &mut *state;
-        if self.was_suspended(now) {
+        if self.was_suspended(now) || banyan_client::internal::is_read_only(&self.client) {
             connections.dismiss(Slots::ALL, Dismissal::Stale, |_| true);
         }
         self.checked_s.store((now - self.started).as_secs(), Ordering::Release);

@@ -76,7 +76,8 @@ pub(super) enum Dismissal {
     Ended,
     /// The edge has had no contact with the session's shard for so long that the cluster may end the connection.
     Unconfirmed,
-    /// The edge was suspended for longer than a fence lasts, so nothing of this connection may be stored any more.
+    /// Nothing of this connection may be stored any more: the edge was suspended for longer than a fence lasts, or the cluster
+    /// is read-only.
     Stale,
 }
 

@@ -3,7 +3,7 @@ import { useRef } from "preact/hooks";
 import type { View } from "../app";
 import { type Edge, type Member, type Overview, type Page, type Replica, type Some, ask } from "../api";
 import { useLive } from "../live";
-import { type Column, Table, Trouble, bytes, count, many } from "../parts";
+import { type Column, Table, Trouble, When, bytes, count, many } from "../parts";
 import { go, to } from "../route";
 import { Edges, Traffic, failing, rate, sums, useEdges } from "../traffic";
 
@@ -34,6 +34,7 @@ export function Cluster({ route }: View) {
   const { data: edges } = useEdges();
   if (!data) return <Trouble error={error} />;
   const { totals, nodes, groups } = data;
+  const { backup, recovery_problems } = data.failover;
   const answering = totals.nodes - data.problems.silent.count;
   const minutes = sums(edges ?? []);
   const shownEdges = edges && pageOfEdges(edges, answering, Number(edgesPage) || 1);
@@ -42,7 +43,7 @@ export function Cluster({ route }: View) {
     <>
       <h1>Cluster</h1>
       <Trouble error={error} stale />
-      <Health problems={data.problems} answering={answering} edges={edges ?? []} failing={failing(minutes)} />
+      <Health problems={data.problems} recovery={recovery_problems} answering={answering} edges={edges ?? []} failing={failing(minutes)} />
       <Traffic all={minutes} />
       <dl class="figures">
         <Figure name="Requests/s" value={rate(minutes.at(-1)?.perSecond ?? 0)} />
@@ -52,6 +53,13 @@ export function Cluster({ route }: View) {
         <Figure name="Moving" value={count(totals.moving)} />
         <Figure name="Entries/s" value={rate(totals.entries_per_second)} />
         <Figure name="On disk" value={bytes(totals.disk_bytes)} />
+        {backup && (
+          <Figure
+            name="Restorable until"
+            value={backup.restorable_until ? <When at={backup.restorable_until} /> : "–"}
+            note={backup.keys.length ? `needs ${backup.keys.length > 1 ? "keys" : "key"} ${backup.keys.map(key => key.id).join(", ")}` : ""}
+          />
+        )}
         <Figure name="Cluster" value={<code>{data.cluster.slice(0, 8)}</code>} note={`epoch ${data.epoch}`} />
       </dl>
 
@@ -189,7 +197,7 @@ function Groups({ data: { totals, groups, addresses, entries_per_second } }: { d
 }
 
 /** What an operator asks first, in a sentence, or the things to look at. */
-function Health(props: { problems: Overview["problems"]; answering: number; edges: Edge[]; failing: number }) {
+function Health(props: { problems: Overview["problems"]; recovery: string[]; answering: number; edges: Edge[]; failing: number }) {
   const { answering, edges, failing } = props;
   const { silent, not_ready, leaderless } = props.problems;
   const unnamed = not_ready.count - not_ready.first.length;
@@ -199,6 +207,7 @@ function Health(props: { problems: Overview["problems"]; answering: number; edge
     ...not_ready.first.map(({ address, why }) => `${address} is not ready: ${why}.`),
     unnamed && `${many(unnamed, "more node is", "more nodes are")} not ready.`,
     leaderless.count && `No leader: ${listed(leaderless)}.`,
+    ...props.recovery.map(problem => `${problem.charAt(0).toUpperCase()}${problem.slice(1)}.`),
     failing >= FAILING && `${failing.toFixed(1)}% of requests failed in the last five minutes.`,
     ...apart.slice(0, NAMED_MAX).map(({ host, edge, members }) => `Edge ${host || edge} is connected to only ${members} of ${answering} nodes.`),
     apart.length > NAMED_MAX && `${many(apart.length - NAMED_MAX, "more edge is", "more edges are")} not connected to all nodes.`,

@@ -68,6 +68,7 @@ impl RequestRouter {
         deadline: Instant,
     ) -> Result<Vec<v1::RegistryResult>, Failure> {
         self.check_registry(shard)?;
+        let _permit = (!batch.is_dry_run).then(|| shard.admit_batch(&batch)).transpose()?;
         let operations = &mut batch.operations;
         for operation in operations.iter_mut() {
             if let Some(Operation::Delete(delete)) = &mut operation.kind {

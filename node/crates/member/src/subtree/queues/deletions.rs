@@ -31,6 +31,7 @@ pub(crate) async fn run(shard: Arc<Inner>) {
     let shard = ShardHandle { inner: shard, is_confirmed: false };
     let mut previous = None;
     loop {
+        shard.inner.gate.opened().await;
         if let Err(error) = shard.deletion_turn(&mut previous).await {
             tracing::debug!(
                 shard = shard.id().0,

@@ -85,6 +85,7 @@ pub(crate) async fn run(shard: Arc<Inner>) {
                 () = tokio::time::sleep(due.map_or(SLEEP_MAX, until).min(SLEEP_MAX)) => {}
             }
         }
+        shard.gate.opened().await;
         tokio::time::sleep_until(shard.expiry_turns.reserve(Instant::now(), backlog_since)).await;
         while is_time_suspect(&shard) {
             tokio::time::sleep(PAUSE).await;

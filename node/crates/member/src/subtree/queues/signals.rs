@@ -167,10 +167,17 @@ impl Signals {
         self.channels.lead();
         self.observers.lead();
         self.feeds.lead();
-        self.queues.lock().all = true;
-        self.ring();
-        self.commands.lock().add_all();
-        ring(&self.command_changes);
+        self.add_all();
+    }
+
+    /// Signals all queues and commands, if this replica is the leader.
+    pub(crate) fn add_all(&self) {
+        if self.leading.load(Ordering::Acquire) {
+            self.queues.lock().all = true;
+            self.ring();
+            self.commands.lock().add_all();
+            ring(&self.command_changes);
+        }
     }
 
     /// Schedules another signal for all queues, because the state could not be read when they were requested.

@@ -1,11 +1,17 @@
 //! Reads and writes of the device registry. A batch may span the subtrees of a shard, so it passes no subtree's actor.
 
-use crate::subtree::{
-    ShardError, ShardHandle,
-    state::view::{View, ViewError},
+use crate::{
+    subtree::{
+        ShardError, ShardHandle,
+        state::view::{View, ViewError},
+    },
+    write_gate::{WriteKind, WritePermit},
 };
 use banyan_model::{RequestId, apply::recorded, path::Slot, query, value::NamedReference};
-use banyan_proto::{convert, v1};
+use banyan_proto::{
+    convert,
+    v1::{self, registry_operation::Kind},
+};
 use banyan_registry::apply::{self, Place};
 use bytes::Bytes;
 
@@ -59,12 +65,20 @@ impl ShardHandle {
         })
     }
 
+    /// Returns the permit for a batch, if the cluster's mode allows it.
+    pub(crate) fn admit_batch(&self, batch: &v1::RegistryBatch) -> Result<WritePermit, ShardError> {
+        let mut kinds = batch.operations.iter().map(|operation| &operation.kind);
+        let only_blocks = kinds.all(|kind| matches!(kind, Some(Kind::Block(_) | Kind::Notified(_))));
+        Ok(self.inner.gate.admit(if only_blocks { WriteKind::Correction } else { WriteKind::Ordinary })?)
+    }
+
     /// Applies a batch, and returns its encoded response.
     pub(crate) async fn apply_batch(
         &self,
         id: RequestId,
         batch: v1::RegistryBatch,
     ) -> Result<Bytes, ShardError> {
+        let _permit = self.admit_batch(&batch)?;
         let RequestId { session, sequence, acked_below } = id;
         let at_ms = self.now().0;
         let entry = v1::RegistryEntry {
@@ -75,6 +89,6 @@ impl ShardHandle {
             batch: Some(batch),
             command: Bytes::new(),
         };
-        self.propose(convert::registry_entry_to_bytes(entry)).await
+        self.propose_in_any_mode(convert::registry_entry_to_bytes(entry)).await
     }
 }

@@ -97,6 +97,10 @@ impl PageReader<'_> {
             return Err(ShardError::busy("the upgrade of the cluster is not finished"));
         }
         if self.shard.now() >= until {
+            // Nothing arrives while the cluster is read-only, and a write after that has a later time.
+            if self.shard.inner.gate.is_read_only() && !self.shard.inner.gate.has_permits() {
+                return Ok(());
+            }
             self.shard.propose_empty_batch().await?;
         }
         if is_closed()? { Ok(()) } else { Err(ShardError::busy("the window ends in the future")) }

@@ -8,6 +8,7 @@ use crate::{
         handle::Inner,
         state::view::{View, ViewError},
     },
+    write_gate::WriteKind,
 };
 use banyan_broker::remote_copies;
 use banyan_model::{Path, Representation, ResourceType, TreeView, admit::Target};
@@ -35,6 +36,7 @@ pub(super) fn store(
     if !shard.group.uses_later(LaterFeature::SubscriberAccess) || !clock::is_confirmed() {
         return Ok(());
     }
+    let Ok(_permit) = shard.gate.admit(WriteKind::Ordinary) else { return Ok(()) };
     let copies = remote_copies::fitting(resources.into_iter().map(|(uri, resource)| {
         let encoded = resource.as_deref().map(|resource| v1::Representation::from(resource).encode_to_vec());
         v1::RemoteCopy { uri, representation: encoded.unwrap_or_default().into() }

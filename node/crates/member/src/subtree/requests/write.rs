@@ -13,6 +13,7 @@ use crate::subtree::{
     state::view::{View, ViewError},
     storage::StorageCheck,
 };
+use crate::write_gate::{WriteKind, WritePermit};
 use banyan_client::Permit;
 use banyan_model::{
     Command, Execution, Method, Operation, Path, RequestId, RequestPrimitive, ResourceType,
@@ -80,6 +81,18 @@ pub(crate) enum Work {
     Broker(v1::BrokerBatch),
 }
 
+impl Work {
+    fn kind(&self) -> WriteKind {
+        let Work::Request(request, _) = self else { return WriteKind::Ordinary };
+        let is_campaign = matches!(request.target.segments(), [scls, objects, _] if scls == "scls" && objects == "mgmtObjs");
+        if is_campaign && request.method == Method::Update {
+            WriteKind::Correction
+        } else {
+            WriteKind::Ordinary
+        }
+    }
+}
+
 /// The response callback of a write. If it is dropped unused, it responds with an error.
 pub(crate) struct Reply {
     shard: Arc<Inner>,
@@ -89,6 +102,7 @@ pub(crate) struct Reply {
     proposed: bool,
     /// The admission permit, held until the response.
     pub(crate) permit: Option<Permit<Slot>>,
+    gate_permit: Option<WritePermit>,
 }
 
 impl Reply {
@@ -136,8 +150,14 @@ impl WriteJob {
         deadline: Instant,
         answer: Answer,
     ) -> WriteJob {
-        let reply =
-            Reply { shard: shard.clone(), answer: Some(answer), begun: false, proposed: false, permit: None };
+        let reply = Reply {
+            shard: shard.clone(),
+            answer: Some(answer),
+            begun: false,
+            proposed: false,
+            permit: None,
+            gate_permit: None,
+        };
         let arrived = Instant::now();
         let leases = Leases::new();
         let trace = banyan_trace::current();
@@ -162,6 +182,10 @@ impl WriteJob {
             return self.reply.answer(Err(ShardError::busy("the deadline expired before the write started")));
         }
         let WriteJob { subtree, work, id, arrived, deadline, leases, trace, mut reply } = self;
+        match shard.gate.admit(work.kind()) {
+            Ok(permit) => reply.gate_permit = Some(permit),
+            Err(closed) => return reply.answer(Err(closed.into())),
+        }
         reply.begun = true;
         let companion = match &work {
             Work::Request(request, _) => Companion::of(shard, &subtree, id, request),

@@ -68,7 +68,7 @@ impl ShardHandle {
             merge: Some(step),
             ..Default::default()
         };
-        self.propose(convert::part_to_bytes(part)).await?;
+        self.propose_in_any_mode(convert::part_to_bytes(part)).await?;
         // The proposal completes only once its result is visible in this replica's state.
         let progress = self.merge_progress();
         if progress.taken_since > before.taken_since {

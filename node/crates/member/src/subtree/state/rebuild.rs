@@ -7,9 +7,10 @@ use super::{
     replica::{ShardEntry, ShardReplica},
     split_state::{self, BYTES_MAX, RECORDS_MAX},
     territory::{OwnedSlots, Territory},
-    view::{self, View, ViewError},
+    view::{self, StagedView, View, ViewError},
 };
 use crate::subtree::{Rights, queues::signals::Signals};
+use banyan_broker::records;
 use banyan_model::{
     Scl, Timestamp,
     placement::{Shard, ShardId},
@@ -88,6 +89,22 @@ impl RebuiltShard {
         let mut batch = Batch::default();
         Clock { names: clock.names.expired(), ..clock }.write(self.shard, &mut batch);
         self.state.commit(batch);
+        Ok(())
+    }
+
+    /// Forgets the QoS 2 exchanges of publishers, which have released and reused their packet IDs since. Idempotent.
+    pub(crate) fn forget_packet_ids(&self) -> Result<(), ViewError> {
+        let clock = Clock::read(self.shard, &self.state.view())?;
+        let mut batch = Batch::default();
+        let view = View::new(&self.state, self.shard, &self.owned_slots, &self.read_cache);
+        let mut staged = StagedView::new(&view);
+        for (key, record) in records::without_packet_ids(&view)? {
+            staged.put(&key, record, false);
+        }
+        staged.write(clock, &mut batch);
+        drop(view);
+        self.state.commit(batch);
+        self.read_cache.open();
         Ok(())
     }
 

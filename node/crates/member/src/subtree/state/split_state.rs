@@ -87,7 +87,7 @@ impl ShardHandle {
             {
                 owned_slots.close(at);
             }
-            let proposed = self.propose(convert::part_to_bytes(part)).await;
+            let proposed = self.propose_in_any_mode(convert::part_to_bytes(part)).await;
             // If the outcome is unknown, the entry may still be committed. It will be applied before there is a new
             // leader, so the slots stay closed until then.
             if !matches!(proposed, Err(ShardError::OutcomeUnknown(_))) {
