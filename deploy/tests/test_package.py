@@ -66,6 +66,13 @@ def test_manual_and_settings_are_installed(inside):
     run(*inside, "test", "-s", "/usr/share/doc/banyan/docs/configuration.md")
 
 
+def test_recipes_alerts_and_dashboards_are_installed(inside):
+    for file in ("export/postgresql.sql", "alerts.yaml", "dashboards/cluster.json"):
+        run(*inside, "test", "-s", f"/usr/share/banyan/{file}")
+    run(*inside, "test", "-x", "/usr/share/banyan/export/victoriametrics")
+    assert run(*inside, "stat", "--format=%U:%G %a", "/etc/banyan/export.env") == "root:banyan-export 640\n"
+
+
 def test_a_new_system_runs_the_demo(inside):
     dev = subprocess.Popen([*inside, "banyan", "dev"], stdout=subprocess.PIPE, text=True)
     try:

@@ -39,6 +39,19 @@ export HOME=/run
 cd /etc/banyan
 """
 
+# The service exports a value that was stored before it started.
+EXPORT = """
+banyan put meter/power 21
+{start}
+for wait in {{1..100}}; do
+    find /var/lib/banyan-export/lake -name '*.parquet' | grep . && break
+    sleep 0.2
+done
+find /var/lib/banyan-export/lake -name '*.parquet' | grep .
+systemctl stop banyan-export
+test "$(systemctl show --property Result --value banyan-export)" = success
+"""
+
 SCRIPT = """
 cd {root}
 {install}
@@ -48,6 +61,7 @@ for wait in {{1..100}}; do
     sleep 0.2
 done
 banyan ctl check --edge https://127.0.0.1:8443
+{use}
 for service in banyan-node banyan-edge; do
     # The filter of system calls is in force.
     grep -q '^Seccomp:.2$' "/proc/$(systemctl show --property MainPID --value $service)/status"
@@ -71,14 +85,15 @@ def test_services_start_as_documented(programs):
 
 def test_one_machine_starts_as_documented(programs):
     [start] = [block for block in commands("operations.md", "One machine") if "systemctl" in block]
-    start_services(programs, ONE_MACHINE.format(start=start))
+    [export] = commands("export.md", "Run it as a service")
+    start_services(programs, ONE_MACHINE.format(start=start), EXPORT.format(start=export))
 
 
-def start_services(programs, start):
+def start_services(programs, start, use=""):
     """Installs the programs, starts a node and an edge by these commands, uses them and stops them."""
     install, _ = commands("operations.md", "On bare machines")
     install = install.replace("target/dist", str(programs))
-    (programs / "script").write_text(SCRIPT.format(root=ROOT, install=install, start=start))
+    (programs / "script").write_text(SCRIPT.format(root=ROOT, install=install, start=start, use=use))
     (programs / "check.service").write_text(CHECK.format(folder=programs))
     system = [
         *["systemd-nspawn", "--quiet", "--keep-unit", "--register=no", "--private-network", "--console=pipe"],
