@@ -264,6 +264,6 @@ impl LwM2m {
     }
 
     fn tree(&self) -> TreeClient<'_> {
-        TreeClient { client: &self.client, scl: &self.scl, deadline: self.results.deadline() }
+        TreeClient::new(&self.client, &self.scl, self.results.deadline())
     }
 }

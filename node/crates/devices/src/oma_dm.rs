@@ -14,6 +14,7 @@ use crate::{
         now, plain,
         presets::PresetRound,
         trace::Trace,
+        try_later,
         writer::DeviceReport,
     },
     config,
@@ -298,7 +299,9 @@ impl Devices {
                 if reply.is_last {
                     self.results.report_trace(&open.device, std::mem::take(&mut open.trace)).await;
                     self.results.finish_presets(&open.device, &mut open.presets).await;
-                    self.end_dm(scl, &open).await;
+                    if self.end_dm(scl, &open).await.is_err() {
+                        return try_later("failed to store the report");
+                    }
                 }
                 self.send_reply(open, reply)
             }
@@ -413,8 +416,8 @@ impl Devices {
     }
 
     /// Stores the data that the device reported.
-    async fn end_dm(&self, scl: &Scl, open: &OpenSession) {
-        let Some((state, work)) = &open.work else { return };
+    async fn end_dm(&self, scl: &Scl, open: &OpenSession) -> Result<(), String> {
+        let Some((state, work)) = &open.work else { return Ok(()) };
         let parameters = state.objects.iter().map(|object| {
             let values = work.parameters_of(&object.original);
             (object.clone(), values)
@@ -427,7 +430,7 @@ impl Devices {
             parameters: parameters.filter(|(_, values)| !values.is_empty()).collect(),
             described_software: None,
         };
-        self.writer.write(scl.clone(), statement, self.timeout).await;
+        self.writer.write(scl.clone(), statement, self.timeout).await
     }
 
     /// Sends the reply, and keeps the session for the next message.

@@ -324,8 +324,11 @@ impl Devices {
         if open.session.is_notifying() {
             self.sessions.record_notifying(&open.device);
         }
-        self.writer.write(scl.clone(), report::of_session(open, self.takes_datagrams), self.timeout).await;
-        plain(StatusCode::NO_CONTENT, "")
+        let report = report::of_session(open, self.takes_datagrams);
+        match self.writer.write(scl.clone(), report, self.timeout).await {
+            Ok(()) => plain(StatusCode::NO_CONTENT, ""),
+            Err(_) => try_later("failed to store the report"),
+        }
     }
 }
 

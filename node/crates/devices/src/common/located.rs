@@ -85,7 +85,7 @@ impl Locator {
                 return Err(with_causes(&error));
             }
         };
-        let tree = TreeClient { client: &self.client, scl: &self.scl, deadline: Instant::now() + limit };
+        let tree = TreeClient::new(&self.client, &self.scl, Instant::now() + limit);
         tree.write_position(&path, &position, "server").await?;
         counters.found.inc();
         Ok(StatusCodeOfHttp::OK)

@@ -48,7 +48,7 @@ impl ResultRecorder {
         key: &str,
     ) -> bool {
         if let Some(addition) = state.additions.iter().find(|addition| addition.path.to_string() == key) {
-            let tree = TreeClient { client: &self.client, scl, deadline: self.deadline() };
+            let tree = TreeClient::new(&self.client, scl, self.deadline());
             // The device assigns the instance number, which is not known yet.
             let original = format!("{}?", addition.place);
             let result = tree.write_new_object(&addition.path, &original, None, true).await;
@@ -123,7 +123,7 @@ impl ResultRecorder {
                 }
                 Outcome::Added { key, object, fault } => {
                     let Some(path) = Path::parse(&key) else { continue };
-                    let tree = TreeClient { client: &self.client, scl, deadline: self.deadline() };
+                    let tree = TreeClient::new(&self.client, scl, self.deadline());
                     if !tree.write_new_object(&path, &object, fault.as_ref(), false).await? {
                         info!(%device, object, "the resource of a new device object no longer exists");
                     }

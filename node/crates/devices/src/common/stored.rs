@@ -11,7 +11,10 @@ use banyan_model::{
     query::{REPORTS, WantedObject},
     value::{Element, Representation},
 };
-use std::time::Duration;
+use std::{
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
 use tokio::time::{Instant, sleep};
 
 /// The attribute that holds the parameters of a management object without an ETSI type, and the namespaces of those
@@ -34,9 +37,28 @@ pub(crate) struct TreeClient<'a> {
     pub(crate) client: &'a Client,
     pub(crate) scl: &'a Scl,
     pub(crate) deadline: Instant,
+    has_temporary_failure: AtomicBool,
 }
 
-impl TreeClient<'_> {
+impl<'a> TreeClient<'a> {
+    pub(crate) fn new(client: &'a Client, scl: &'a Scl, deadline: Instant) -> TreeClient<'a> {
+        TreeClient { client, scl, deadline, has_temporary_failure: AtomicBool::new(false) }
+    }
+
+    /// Returns true if the last request has failed, and may succeed later.
+    pub(crate) fn has_temporary_failure(&self) -> bool {
+        self.has_temporary_failure.load(Ordering::Relaxed)
+    }
+
+    fn record(&self, result: Result<ResponsePrimitive, RequestError>) -> Result<ResponsePrimitive, String> {
+        let is_temporary = match &result {
+            Ok(response) => response.status == StatusCode::ServiceUnavailable,
+            Err(error) => !matches!(error, RequestError::Refused(_) | RequestError::Answer(_)),
+        };
+        self.has_temporary_failure.store(is_temporary, Ordering::Relaxed);
+        result.map_err(|error| error.to_string())
+    }
+
     /// Writes device parameters into the management object that an application created for them.
     ///
     /// # Errors
@@ -83,7 +105,7 @@ impl TreeClient<'_> {
                 },
             };
             let update = self.client.operate(&object.path.subtree(), &operation, self.deadline).await;
-            let update = update.map_err(|error| error.to_string())?;
+            let update = self.record(update)?;
             // A failed precondition means that an application wrote concurrently. Retry to preserve its change.
             if update.status != StatusCode::PreconditionFailed {
                 return check_status(&update);
@@ -149,7 +171,7 @@ impl TreeClient<'_> {
         let conditions = Conditions { if_match: vec![etag], ..Conditions::default() };
         let operation = Operation::Update { path: resource.clone(), representation, conditions };
         let update = self.client.operate(&resource.subtree(), &operation, self.deadline).await;
-        Ok(update.map_err(|error| error.to_string())?.status == StatusCode::Ok)
+        Ok(self.record(update)?.status == StatusCode::Ok)
     }
 
     /// Writes the device's connection request address into its scl.
@@ -196,7 +218,7 @@ impl TreeClient<'_> {
                 Err(RequestError::Busy { retry_after }) if Instant::now() + retry_after < self.deadline => {
                     sleep(retry_after).await;
                 }
-                answer => return answer.map_err(|error| error.to_string()),
+                answer => return self.record(answer),
             }
         }
     }

@@ -98,16 +98,21 @@ impl ReportWriter {
 
     /// Writes a report. Returns on completion or after `wait_max`; the write then continues in the background, even if
     /// the device disconnects.
+    ///
+    /// # Errors
+    /// The cluster cannot store the report now, so the device must repeat its session. A report that can never be stored is
+    /// only logged, because a device may postpone its commands until a session succeeds.
     pub(crate) async fn write(
         self: &Arc<ReportWriter>,
         scl: Scl,
         news: impl Into<SessionReport>,
         wait_max: Duration,
-    ) {
+    ) -> Result<(), String> {
         let news = news.into();
         let statement = &news.statement;
         if news.is_empty() {
-            return self.record_stored(statement);
+            self.record_stored(statement);
+            return Ok(());
         }
         if statement.described_software.is_some() {
             // The next session may replace this report while it is queued, so that session must describe the device
@@ -119,10 +124,10 @@ impl ReportWriter {
         let writer = Arc::clone(self);
         let task = tokio::spawn(async move { writer.write_in_turn(&scl, &news, number).await });
         // The task logs its own result.
-        let _ = timeout(wait_max, task).await;
+        timeout(wait_max, task).await.ok().and_then(Result::ok).unwrap_or(Ok(()))
     }
 
-    async fn write_in_turn(&self, scl: &Scl, news: &SessionReport, number: u64) {
+    async fn write_in_turn(&self, scl: &Scl, news: &SessionReport, number: u64) -> Result<(), String> {
         // The semaphore is never closed.
         let _permit = self.permits.acquire().await;
         let statement = &news.statement;
@@ -130,9 +135,9 @@ impl ReportWriter {
         let is_newest = || self.newest.lock().get(device) == Some(&number);
         if !is_newest() {
             // A newer report has superseded this one.
-            return;
+            return Ok(());
         }
-        let tree = TreeClient { client: &self.client, scl, deadline: Instant::now() + WRITE_TIMEOUT };
+        let tree = TreeClient::new(&self.client, scl, Instant::now() + WRITE_TIMEOUT);
         let result = tree.write_all(news).await;
         if is_newest() {
             self.newest.lock().remove(device);
@@ -142,8 +147,12 @@ impl ReportWriter {
             Err(why) => {
                 self.metrics.sessions.unstored.inc();
                 warn!(%device, why, "failed to store a device report");
+                if tree.has_temporary_failure() {
+                    return Err(why);
+                }
             }
         }
+        Ok(())
     }
 
     fn record_stored(&self, statement: &DeviceReport) {
@@ -223,7 +232,7 @@ mod tests {
                 parameters: Vec::new(),
                 described_software,
             };
-            writer.write(scl.clone(), statement, Duration::ZERO).await;
+            writer.write(scl.clone(), statement, Duration::ZERO).await.expect("the report is queued");
             assert_eq!(is_known(), known_after);
         }
         drop(all_permits);

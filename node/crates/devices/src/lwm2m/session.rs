@@ -195,7 +195,9 @@ impl<'a> Lwm2mSession<'a> {
             described_software: None,
         };
         let description = statement.objects.clone();
-        self.server.writer.write(self.server.scl.clone(), statement, self.server.results.timeout).await;
+        let stored =
+            self.server.writer.write(self.server.scl.clone(), statement, self.server.results.timeout);
+        stored.await.map_err(SessionError::Tree)?;
         self.server.tree().add_commands(path, &COMMANDS).await.map_err(SessionError::Tree)?;
         Ok(description)
     }
