@@ -8,11 +8,13 @@ mod client;
 mod contact;
 mod link;
 mod service;
+mod tunnel;
 
 pub use client::Client;
 pub use contact::{Contact, POSITION};
 pub use link::{Link, LinkState};
 pub use service::Service;
+pub use tunnel::Tunnel;
 
 use std::fs;
 use std::net::{Ipv4Addr, TcpListener};

@@ -38,6 +38,8 @@ pub enum Condition {
 #[derive(Debug)]
 pub struct S3 {
     proxy: Server,
+    /// The address at which the objects can be changed without a signature.
+    filer: String,
     condition: Arc<Mutex<Condition>>,
     _server: Process,
     _dir: TempDir,
@@ -88,12 +90,50 @@ impl S3 {
         let condition = Arc::new(Mutex::new(Condition::Healthy));
         let shared = Arc::clone(&condition);
         let proxy = Server::start(move |request| forward(request, address.clone(), *shared.lock())).await;
-        Some(S3 { proxy, condition, _server: server, _dir: dir })
+        Some(S3 { proxy, filer, condition, _server: server, _dir: dir })
     }
 
     /// Sets the condition for further requests.
     pub fn set(&self, condition: Condition) {
         *self.condition.lock() = condition;
+    }
+
+    /// Returns the path and the size of every object below a directory of the bucket.
+    ///
+    /// # Panics
+    /// The server does not respond.
+    pub async fn objects(&self, directory: &str) -> Vec<(String, u64)> {
+        const IS_DIRECTORY: u64 = 1 << 31;
+        let mut objects = Vec::new();
+        let mut directories = vec![format!("/buckets/backups/{directory}")];
+        while let Some(directory) = directories.pop() {
+            let target = format!("{directory}/?limit=10000");
+            let listing = self.filer().request("GET", &target, &[("accept", "application/json")], b"").await;
+            for entry in
+                listing.expect("the filer responds").json()["Entries"].as_array().into_iter().flatten()
+            {
+                let path = entry["FullPath"].as_str().expect("an entry has a path").to_owned();
+                match entry["Mode"].as_u64().unwrap_or_default() & IS_DIRECTORY {
+                    0 => objects.push((path, entry["FileSize"].as_u64().unwrap_or_default())),
+                    _ => directories.push(path),
+                }
+            }
+        }
+        objects
+    }
+
+    /// Replaces the content of an object from [`S3::objects`], or deletes the object.
+    ///
+    /// # Panics
+    /// The server does not accept the change.
+    pub async fn overwrite(&self, path: &str, content: Option<&[u8]>) {
+        let method = if content.is_some() { "PUT" } else { "DELETE" };
+        let reply = self.filer().request(method, path, &[], content.unwrap_or_default()).await;
+        assert!(reply.expect("the filer responds").status < 300);
+    }
+
+    fn filer(&self) -> Device {
+        Device::new([&self.filer], "")
     }
 
     /// Returns a location in the bucket.

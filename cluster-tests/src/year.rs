@@ -14,7 +14,6 @@ mod ledger;
 mod levels;
 mod operator;
 mod site;
-mod tunnel;
 
 use std::time::Instant;
 

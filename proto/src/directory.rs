@@ -105,6 +105,7 @@ pub fn frame(state: &DirectoryState) -> DirectoryState {
         merges: state.merges.clone(),
         merged_max: state.merged_max,
         mode: state.mode,
+        rejected: state.rejected.clone(),
     }
 }
 

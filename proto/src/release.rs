@@ -164,6 +164,11 @@ pub enum LaterFeature {
     /// The read-only modes: `change_mode` in the metadata log, and the mode in the metadata. Also restores that forget the
     /// packet IDs of MQTT publishers.
     ReadOnly,
+    /// Restores into resources that exist: `amended`, `merged` and `renumbering` in the log, and `restore` for the device
+    /// registry. Also versions that include the name epoch.
+    MergingRestore,
+    /// Log entries that no replica applies: `reject` in the metadata log, and `rejected` in the metadata.
+    RejectedEntries,
 }
 
 impl LaterFeature {
@@ -188,6 +193,8 @@ impl LaterFeature {
         LaterFeature::BoundReferences,
         LaterFeature::AccessContext,
         LaterFeature::ReadOnly,
+        LaterFeature::MergingRestore,
+        LaterFeature::RejectedEntries,
     ];
 
     /// Returns the name under which the feature is stored, sent and shown.
@@ -212,6 +219,8 @@ impl LaterFeature {
             LaterFeature::BoundReferences => "bound-references",
             LaterFeature::AccessContext => "access-context",
             LaterFeature::ReadOnly => "read-only",
+            LaterFeature::MergingRestore => "merging-restore",
+            LaterFeature::RejectedEntries => "rejected-entries",
         }
     }
 
@@ -236,7 +245,9 @@ impl LaterFeature {
             | LaterFeature::PasswordHashes
             | LaterFeature::BoundReferences
             | LaterFeature::AccessContext
-            | LaterFeature::ReadOnly => "0.5.0",
+            | LaterFeature::ReadOnly
+            | LaterFeature::MergingRestore
+            | LaterFeature::RejectedEntries => "0.5.0",
         }
     }
 

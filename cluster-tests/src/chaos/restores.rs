@@ -13,6 +13,7 @@ use super::round_context::{RoundContext, SERVES_WITHIN, until_success};
 use super::{Devices, Feeds, Instances, Lwm2m, Run, cluster_config, lwm2m, replicas_at_rest, shorten};
 use crate::archive::Archive;
 use crate::binaries::Binaries;
+use crate::body;
 use crate::cluster::{Cluster, Config};
 use crate::invariant::{instances, replicas};
 use crate::oracle::{Answer, Write, stored_within};
@@ -34,7 +35,8 @@ pub(super) struct Recorded {
     pub(super) stores_once: bool,
 }
 
-/// Replaces an application whose writers have stopped by its archived state, which must be the same.
+/// Creates the container of an application again after its writers have stopped, and restores the application twice: beside a new
+/// value, and instead of it.
 pub(super) async fn check_application(run: &mut Run<'_>, application: &str) {
     let mut device = run.cluster.device(application);
     let collection = format!("{application}/containers/data/contentInstances");
@@ -42,15 +44,38 @@ pub(super) async fn check_application(run: &mut Run<'_>, application: &str) {
     // A shard's clock may still be ahead, so the time must be after the upload of the last write.
     run.archive.shipped().await;
     let at = run.archive.shipped().await.to_string();
-    let restored = run.cluster.ctl(&["restore", application, "--at", &at, "--replace"], 0).await;
-    if run.judge("restore", restored).is_none() {
-        return;
+    let containers = format!("{application}/containers");
+    for (method, target, body, statuses) in [
+        ("DELETE", format!("{containers}/data"), String::new(), [204, 404]),
+        ("POST", containers, body::container("data", None, None), [201, 409]),
+        ("POST", collection.clone(), body::content_instance(Some("new"), "new"), [201, 409]),
+    ] {
+        until_success("creating the container again", async || {
+            let reply = device
+                .request(method, &target, &[("content-type", "application/xml")], body.as_bytes())
+                .await;
+            let status = reply.map_err(|error| error.to_string())?.status;
+            statuses.contains(&status).then_some(()).ok_or(format!("{method} {target}: {status}"))
+        })
+        .await;
     }
-    let after = stored_within(&mut device, &collection, SERVES_WITHIN).await;
-    let differs =
-        || format!("{} restored instances differ from the {} stored ones", after.len(), before.len());
-    if run.judge("restore", (after == before).then_some(()).ok_or_else(differs)).is_some() {
-        run.report.count_checked("instances restored from the archive", after.len());
+    let merged = [&before[..], &["new".to_owned()]].concat();
+    for (options, expected) in [(&[][..], merged), (&["--replace"], before)] {
+        let restored = run.cluster.ctl(&[&["restore", application, "--at", &at], options].concat(), 0).await;
+        if run.judge("restore", restored).is_none() {
+            return;
+        }
+        let after = stored_within(&mut device, &collection, SERVES_WITHIN).await;
+        let differs = || {
+            format!(
+                "{} instances after `restore {options:?}` differ from the {} expected ones",
+                after.len(),
+                expected.len()
+            )
+        };
+        if run.judge("restore", (after == expected).then_some(()).ok_or_else(differs)).is_some() {
+            run.report.count_checked("instances restored from the archive", after.len());
+        }
     }
 }
 

@@ -25,12 +25,14 @@ pub enum LinkState {
 #[derive(Debug)]
 pub struct Link {
     hosts: Vec<String>,
+    /// The hosts of the edges behind the relays.
+    targets: Vec<String>,
     relays: JoinSet<()>,
 }
 
 impl Link {
     pub(super) async fn open(hosts: &[String]) -> Link {
-        let mut link = Link { hosts: hosts.to_vec(), relays: JoinSet::new() };
+        let mut link = Link { hosts: hosts.to_vec(), targets: hosts.to_vec(), relays: JoinSet::new() };
         link.set(LinkState::Open).await;
         link
     }
@@ -41,12 +43,18 @@ impl Link {
         if state == LinkState::Cut {
             return;
         }
-        for host in &self.hosts {
+        for (host, target) in self.hosts.iter().zip(&self.targets) {
             for port in [BOOTSTRAP_PORT, PSK_PORT] {
                 let listener = TcpListener::bind(relay_address(host, port)).await.expect("the port is free");
-                self.relays.spawn(relay(listener, format!("{host}:{port}"), state));
+                self.relays.spawn(relay(listener, format!("{target}:{port}"), state));
             }
         }
+    }
+
+    /// Sends new connections to the edges behind another link, like a load balancer after a move.
+    pub async fn point_at(&mut self, other: &Link) {
+        self.targets.clone_from(&other.targets);
+        self.set(LinkState::Open).await;
     }
 
     pub(super) fn mid_addresses(&self) -> Vec<String> {

@@ -172,7 +172,8 @@ impl Service {
         self.address("admin").expect("the settings have an admin address")
     }
 
-    pub(super) fn settings(&self) -> toml::Table {
+    /// Reads the settings file.
+    pub fn settings(&self) -> toml::Table {
         let text = fs::read_to_string(self.settings_file()).expect("the settings were generated");
         text.parse().expect("the settings are TOML")
     }

@@ -6,9 +6,8 @@ use banyan_testkit::{certificates::Factory, wait::eventually};
 use tempfile::TempDir;
 
 use super::credentials::{self, Credential};
-use super::tunnel::Tunnel;
 use super::{DAY_S, Options};
-use crate::reference::{self, Client, Installation, Service, TIMEOUT};
+use crate::reference::{self, Client, Installation, Service, TIMEOUT, Tunnel};
 use crate::small_disk::SmallDisk;
 
 /// BanyanDiskFills fires below 2 GiB of free space, so a node can use 1 GiB.

@@ -49,6 +49,12 @@ fn registry_on_every_listener() {
 }
 
 #[test]
+#[ignore = "extended: backup"]
+fn restores_on_every_listener() {
+    check(rows::restores);
+}
+
+#[test]
 #[ignore = "gate"]
 fn logins_on_every_listener() {
     check(rows::logins);

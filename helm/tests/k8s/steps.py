@@ -134,9 +134,9 @@ def point_in_time(cluster):
     """an application and then the cluster are restored with the manual's commands"""
     place = "s3://backups/scl-log"
     options = [store.start(cluster), f"--set=backup.log={place}"]
-    page = (CHART.parents[1] / "docs/kubernetes.md").read_text()
-    sections = (page.split(f"\n## {title}\n")[1] for title in ("Continuous backup", "Restore"))
-    of_application, of_cluster = (section.split("```sh\n")[1].split("```")[0].splitlines() for section in sections)
+    page = (CHART.parents[1] / "docs/disaster-recovery.md").read_text()
+    blocks = page.split("\n## On Kubernetes\n")[1].split("```sh\n")[1:3]
+    of_application, of_cluster = (block.split("```")[0].splitlines() for block in blocks)
 
     def is_shipped(moment):
         with contextlib.suppress(RuntimeError):

@@ -35,7 +35,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     builder = builder.boxed("banyan.v1.BrokerOperation.kind.publish").boxed("banyan.v1.MqttSave.progress");
     builder = builder.boxed("banyan.v1.MqttDisconnect.progress").boxed("banyan.v1.Internal.kind.fleet");
     builder = builder.boxed("banyan.v1.Answer.what.fleet").boxed("banyan.v1.Answer.what.discovery_page");
-    builder = builder.boxed("banyan.v1.Internal.kind.paged_discovery");
+    builder = builder.boxed("banyan.v1.Internal.kind.paged_discovery").boxed("banyan.v1.RegistryOperation.kind.restore");
     builder = builder.boxed("banyan.v1.Command.operation.registry").boxed("banyan.v1.Submission.actor");
     builder = builder.boxed("banyan.v1.RegistryOperation.kind.put").boxed("banyan.v1.RegistryResponse.kind.device");
     builder = builder.boxed("banyan.v1.RegistryResponse.kind.account").boxed("banyan.v1.Command.operation.restore");

@@ -97,6 +97,24 @@ pub struct ReplicaReport {
     /// The epoch that planned the merge for which this replica is durably closed.
     #[prost(uint64, tag = "420")]
     pub closed_since: u64,
+    #[prost(uint64, tag = "1200")]
+    pub applied_index: u64,
+    /// The entry at which the replica has stopped, after it has applied all earlier ones.
+    #[prost(message, optional, tag = "1201")]
+    pub failed: ::core::option::Option<LoggedCommand>,
+    /// Why the replica has stopped.
+    #[prost(string, tag = "1202")]
+    pub failure: ::prost::alloc::string::String,
+}
+/// A command in a log. The checksum tells it apart from a later one with the same index, in a log that was started again.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LoggedCommand {
+    #[prost(uint64, tag = "1")]
+    pub group: u64,
+    #[prost(uint64, tag = "2")]
+    pub index: u64,
+    #[prost(fixed32, tag = "3")]
+    pub checksum: u32,
 }
 /// An amount, and the slot that divides it roughly in half.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -214,6 +232,9 @@ pub struct DirectoryState {
     /// Any other mode than the default requires the feature `read-only`.
     #[prost(enumeration = "ClusterMode", tag = "1200")]
     pub mode: i32,
+    /// The commands that no replica applies, the oldest first. Requires the feature `rejected-entries`.
+    #[prost(message, repeated, tag = "1201")]
+    pub rejected: ::prost::alloc::vec::Vec<LoggedCommand>,
 }
 /// Compare-and-swap: no effect unless the current mode is `from`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -334,7 +355,7 @@ pub struct Settings {
 pub struct DirectoryCommand {
     #[prost(
         oneof = "directory_command::Kind",
-        tags = "1, 2, 60, 61, 62, 63, 140, 150, 151, 180, 190, 300, 301, 420, 421, 422, 423, 1200"
+        tags = "1, 2, 60, 61, 62, 63, 140, 150, 151, 180, 190, 300, 301, 420, 421, 422, 423, 1200, 1201"
     )]
     pub kind: ::core::option::Option<directory_command::Kind>,
 }
@@ -394,6 +415,9 @@ pub mod directory_command {
         CancelMerge(super::Merge),
         #[prost(message, tag = "1200")]
         ChangeMode(super::ChangeMode),
+        /// Adds a command to `rejected`.
+        #[prost(message, tag = "1201")]
+        Reject(super::LoggedCommand),
     }
 }
 /// Compare-and-swap: no effect unless the shard's current placement is `from`.
@@ -1143,6 +1167,21 @@ pub mod directory_server {
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RejectEntryRequest {
+    #[prost(uint64, tag = "1")]
+    pub group: u64,
+    #[prost(uint64, tag = "2")]
+    pub index: u64,
+    #[prost(bool, tag = "3")]
+    pub dry_run: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RejectEntryReport {
+    /// Why the replicas have stopped; empty if the entry was rejected before.
+    #[prost(string, tag = "1")]
+    pub failure: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PromoteRequest {
     #[prost(bool, tag = "1")]
     pub force: bool,
@@ -1401,6 +1440,31 @@ pub mod failover_client {
                 .insert(GrpcMethod::new("banyan.v1.Failover", "LastCheck"));
             self.inner.unary(req, path, codec).await
         }
+        /// Makes all replicas of a stopped group skip the entry at which they have stopped. Only the metadata group's leader accepts it.
+        pub async fn reject_entry(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RejectEntryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RejectEntryReport>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/banyan.v1.Failover/RejectEntry",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("banyan.v1.Failover", "RejectEntry"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -1439,6 +1503,14 @@ pub mod failover_server {
             &self,
             request: tonic::Request<super::LastCheckRequest>,
         ) -> std::result::Result<tonic::Response<super::ArchiveCheck>, tonic::Status>;
+        /// Makes all replicas of a stopped group skip the entry at which they have stopped. Only the metadata group's leader accepts it.
+        async fn reject_entry(
+            &self,
+            request: tonic::Request<super::RejectEntryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RejectEntryReport>,
+            tonic::Status,
+        >;
     }
     #[derive(Debug)]
     pub struct FailoverServer<T> {
@@ -1677,6 +1749,51 @@ pub mod failover_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = LastCheckSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/banyan.v1.Failover/RejectEntry" => {
+                    #[allow(non_camel_case_types)]
+                    struct RejectEntrySvc<T: Failover>(pub Arc<T>);
+                    impl<
+                        T: Failover,
+                    > tonic::server::UnaryService<super::RejectEntryRequest>
+                    for RejectEntrySvc<T> {
+                        type Response = super::RejectEntryReport;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RejectEntryRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Failover>::reject_entry(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RejectEntrySvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -2542,7 +2659,7 @@ pub struct RegistryOperation {
     pub name: ::prost::alloc::string::String,
     #[prost(
         oneof = "registry_operation::Kind",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19"
     )]
     pub kind: ::core::option::Option<registry_operation::Kind>,
 }
@@ -2589,6 +2706,9 @@ pub mod registry_operation {
         /// Replaces an operation that the leader has already decided.
         #[prost(message, tag = "18")]
         Decided(super::RegistryResult),
+        /// The record from a backup, for a device that was deleted since. Requires the feature `merging-restore`.
+        #[prost(message, tag = "19")]
+        Restore(::prost::alloc::boxed::Box<super::DeviceRecord>),
     }
 }
 /// The leader replaces `plain` with `sealed` before the operation enters the log.
@@ -5123,6 +5243,31 @@ pub struct RestoreEntry {
     /// A scheduled request whose first attempt is about to start.
     #[prost(message, optional, tag = "22")]
     pub started_request: ::core::option::Option<StartedRequest>,
+    /// The remaining steps add to resources that exist, and need the feature `merging-restore`.
+    /// Earlier forms of resources, from which the current ones get their missing attributes and their higher limits.
+    #[prost(bytes = "bytes", repeated, tag = "30")]
+    pub amended: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// Instances that are inserted between the current ones, as far as they fit. The response is a `RestoreReport`.
+    #[prost(message, repeated, tag = "31")]
+    pub merged: ::prost::alloc::vec::Vec<RestoredInstances>,
+    /// The only step of its entry. The response is the next step.
+    #[prost(message, optional, tag = "32")]
+    pub renumbering: ::core::option::Option<Renumbering>,
+}
+/// Prepares the instances of a container for older ones, from the newest to the oldest.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Renumbering {
+    #[prost(message, optional, tag = "1")]
+    pub container: ::core::option::Option<Path>,
+    /// The amount that is added to each sequence.
+    #[prost(uint64, tag = "2")]
+    pub offset: u64,
+    /// The step handles the next instances below this sequence. It is absent in the first step, and 0 after the last.
+    #[prost(uint64, optional, tag = "3")]
+    pub below: ::core::option::Option<u64>,
+    /// The newest on-time reading of the older instances.
+    #[prost(sint64, tag = "4")]
+    pub reading_ms: i64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StartedRequest {
@@ -8153,7 +8298,7 @@ pub struct RestoreProgress {
     #[prost(bool, tag = "5")]
     pub is_writing: bool,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RestoreReport {
     /// What is restored.
     #[prost(uint64, tag = "1")]
@@ -8174,6 +8319,26 @@ pub struct RestoreReport {
     /// True if the existing resource is deleted first.
     #[prost(bool, tag = "7")]
     pub replaced: bool,
+    /// Resources that were created again since, and get their earlier children and instances.
+    #[prost(uint64, tag = "8")]
+    pub merged: u64,
+    /// Containers that get their earlier, higher limits back.
+    #[prost(uint64, tag = "9")]
+    pub raised_limits: u64,
+    /// Containers whose current instances get other generated names.
+    #[prost(uint64, tag = "10")]
+    pub renumbered: u64,
+    /// Instances that are not restored: those that the limits would evict, and those whose place another instance has taken.
+    #[prost(uint64, tag = "11")]
+    pub above_limits: u64,
+    #[prost(uint64, tag = "12")]
+    pub displaced: u64,
+    /// True if the record of a deleted device is restored.
+    #[prost(bool, tag = "13")]
+    pub device: bool,
+    /// What the operator must know about that record, or why it is not restored.
+    #[prost(string, tag = "14")]
+    pub device_note: ::prost::alloc::string::String,
 }
 /// Generated client implementations.
 pub mod backup_client {

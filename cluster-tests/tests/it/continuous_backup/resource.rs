@@ -6,6 +6,7 @@ use banyan_model::Timestamp;
 use banyan_testkit::wait::eventually;
 use cluster_tests::archive::Archive;
 use cluster_tests::cluster::{Cluster, Config};
+use cluster_tests::device::Device;
 use cluster_tests::mqtt::{QoS, Session};
 use cluster_tests::onem2m::Application;
 use cluster_tests::oracle::{Answer, Writer, Writers};
@@ -107,9 +108,37 @@ fn a_deleted_application_comes_back_while_its_neighbor_keeps_writing() {
         assert_eq!((&again["resources"], &again["kept"]), (&json!(1), &json!(4)), "{again}");
         assert_eq!(values(&mut device, &collection).await, ["first", "second", "new"]);
 
+        assert!(device.delete(&format!("{collection}/named")).await.unwrap().status < 300);
+        assert_eq!(restore(&cluster, METER, at, &[]).await.unwrap()["instances"], 1);
+        assert_eq!(values(&mut device, &collection).await, ["first", "second", "new"]);
+
+        // A stranger does not get the data by taking the name.
+        let all =
+            [body::permission("all", &["CREATE", "READ", "WRITE", "DELETE"], &[METER, neighbor.from()])];
+        let right = body::access_right(Some("shared"), &all, &all);
+        expect("a right", 201, device.create(&format!("{METER}/accessRights"), &right).await);
+        let containers = format!("{METER}/containers");
+        let shared =
+            json!({"containers": {"accessRightID": format!("{METER}/accessRights/shared")}}).to_string();
+        let json = [("content-type", "application/json")];
+        expect("share", 200, device.request("PUT", &containers, &json, shared.as_bytes()).await);
+        assert!(device.delete(&format!("{containers}/power")).await.unwrap().status < 300);
+        expect("a stranger", 201, neighbor.create(&containers, &body::container("power", None, None)).await);
+        let rejected = restore(&cluster, METER, at, &[]).await.unwrap_err();
+        assert!(
+            rejected.contains("power was created again since by /m2m/applications/neighbor"),
+            "{rejected}"
+        );
+
         assert!(device.delete(METER).await.unwrap().status < 300);
         application(&cluster, "meter").await;
-        assert!(restore(&cluster, METER, at, &[]).await.unwrap_err().contains("was created again"));
+        let named = body::content_instance(Some("named"), "third");
+        expect("the same name", 201, device.create(&collection, &named).await);
+        let merged = restore(&cluster, METER, at, &[]).await.unwrap();
+        assert_eq!((&merged["merged"], &merged["instances"]), (&json!(2), &json!(7)), "{merged}");
+        assert_eq!(values(&mut device, &collection).await, ["first", "second", "third"]);
+        let named = expect("named", 200, device.retrieve(&format!("{collection}/named")).await);
+        assert_eq!(body::element(named.text(), "textContent"), Some("third"));
         assert_eq!(restore(&cluster, METER, at, &["--replace"]).await.unwrap()["replaced"], true);
         assert_eq!(values(&mut device, &collection).await, ["first", "second"]);
 
@@ -151,6 +180,39 @@ fn a_restore_continues_at_the_next_leader_while_the_application_writes() {
         eprintln!("{}", String::from_utf8_lossy(&output.stdout));
         expected.push("new".to_owned());
         assert!(values(&mut device, &collection).await == expected);
+    });
+}
+
+#[test]
+fn no_etag_of_the_undone_period_is_issued_again() {
+    beside(3 * LIMIT, || async {
+        let dir = tempfile::tempdir().unwrap();
+        let archive = Archive::in_directory(dir.path());
+        let old = cluster(archive.shipping(QUICK, Config::single())).await;
+        let (mut device, collection) = application(&old, "meter").await;
+        let container = collection.trim_end_matches("/contentInstances");
+        let change = async |device: &mut Device, value: &str| {
+            write(device, &collection, value).await;
+            let update = json!({"container": {"searchStrings": {"searchString": [value]}}}).to_string();
+            let json = [("content-type", "application/json")];
+            expect("update", 200, device.request("PUT", container, &json, update.as_bytes()).await);
+            let mut etags = Vec::new();
+            for path in [container, &collection] {
+                etags.push(expect(path, 200, device.retrieve(path).await).header("etag").unwrap().to_owned());
+            }
+            etags
+        };
+        let at = archive.shipped().await;
+        let undone = change(&mut device, "undone").await;
+        archive.shipped().await;
+        restore(&old, METER, at, &["--replace"]).await.unwrap();
+        let after_undo = change(&mut device, "after the undo").await;
+        drop(old);
+        let new = cluster(archive.restoring(Some(at), Config::single())).await;
+        let after_restore = change(&mut new.device(device.from()), "after the restore").await;
+        for etags in [after_undo, after_restore] {
+            assert!(etags.iter().zip(&undone).all(|(new, old)| new != old), "{etags:?}, {undone:?}");
+        }
     });
 }
 

@@ -28,6 +28,8 @@ pub(crate) enum Guard {
     RegistryUnblock,
     RegistryRotation,
     RegistryDeletion,
+    RegistryRestore,
+    ReadOnly,
     BlockOfListedCredential,
     BlockOfClusterCredential,
     RegistryOnlyForOperator,

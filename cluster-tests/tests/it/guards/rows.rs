@@ -11,6 +11,7 @@ mod rotation;
 mod space;
 
 mod block;
+mod read_only;
 mod records;
 mod registry;
 
@@ -77,6 +78,16 @@ pub(crate) async fn registry(matrix: &Matrix) {
         matrix.row(Guard::BlockOfClusterCredential, in_cluster).await;
         matrix.row(Guard::RegistryOnlyForOperator, async |column| records::check(&site, column).await).await;
     });
+    site.finish(matrix);
+}
+
+pub(crate) async fn restores(matrix: &Matrix) {
+    let archive = tempfile::tempdir().expect("a temporary directory");
+    let node_settings =
+        format!("backup.log = {:?}\nbackup.interval_ms = 1000\n", archive.path().display().to_string());
+    let site = Site::start(Options { has_client_ca: true, node_settings, ..Options::default() }).await;
+    matrix.record(Guard::RegistryRestore, registry::restore_row(&site).await);
+    matrix.record(Guard::ReadOnly, read_only::row(&site).await);
     site.finish(matrix);
 }
 

@@ -9,36 +9,35 @@ use banyan_testkit::{skip::has_program, wait::eventually};
 use cluster_tests::archive::Archive;
 use cluster_tests::body;
 use cluster_tests::fault::Signal;
-use cluster_tests::reference::{Client, Installation, Options, TIMEOUT};
+use cluster_tests::reference::{Installation, Options, TIMEOUT};
 use cluster_tests::s3::S3;
 use serde_json::{Value, json};
 use tokio::process::Command;
 
 use super::forwarding;
+use super::writers::{PROTOCOLS, VALVE_KEY, onem2m, send};
 use crate::support::{beside, busy};
 
 const LIMIT: Duration = Duration::from_secs(600);
 const METER: &str = "/m2m/applications/meter";
-const VALVE_KEY: &str = "sixteen-byte-key";
-const PROTOCOLS: [&str; 4] = ["http", "mqtt", "coap", "onem2m"];
 
-async fn production(archive: Option<Archive>) -> Installation {
+pub(super) async fn production(archive: Option<Archive>) -> Installation {
     let mut site = Installation::init(Options { archive, ..Options::default() }).await;
     site.start_cluster().await;
     site.application("meter").register("meter", &["http", "coap"]).await;
     site
 }
 
-fn password(site: &Installation, name: &str) -> String {
+pub(super) fn password(site: &Installation, name: &str) -> String {
     fs::read_to_string(site.path(format!("{name}.password"))).expect("the device was added").trim().to_owned()
 }
 
-fn ctl_json(site: &Installation, command: &str) -> Value {
+pub(super) fn ctl_json(site: &Installation, command: &str) -> Value {
     serde_json::from_str(&site.ctl(&format!("{command} -o json"))).expect("the output is JSON")
 }
 
 /// Runs a command that must fail, and returns its error.
-fn error_of(site: &Installation, command: &str) -> String {
+pub(super) fn error_of(site: &Installation, command: &str) -> String {
     let output = site.try_banyan(command);
     assert!(!output.status.success(), "{command}: {output:?}");
     String::from_utf8_lossy(&output.stderr).into_owned()
@@ -60,65 +59,6 @@ fn files(directory: &std::path::Path) -> BTreeSet<(std::path::PathBuf, Vec<u8>)>
             }
         })
         .collect()
-}
-
-async fn onem2m(client: &Client, method: &str, path: &str, kind: u8, body: &str) -> Option<u16> {
-    let content_type = format!("application/json;ty={kind}");
-    let headers =
-        [("x-m2m-origin", "CAdmin"), ("x-m2m-ri", "1"), ("x-m2m-rvi", "3"), ("content-type", &content_type)];
-    let headers = if body.is_empty() { &headers[..3] } else { &headers };
-    client.try_request(method, path, headers, body).await.ok().map(|reply| reply.status)
-}
-
-/// Sends a value, and returns true if it was acknowledged.
-async fn send(site: &Installation, protocol: &str, value: usize) -> bool {
-    let value = value.to_string();
-    let edge = &site.edges[1];
-    let mut command;
-    match protocol {
-        "http" => {
-            let path = format!("{METER}/containers/http/readings");
-            return site
-                .application("meter")
-                .try_request("POST", &path, &[], &value)
-                .await
-                .is_ok_and(|reply| reply.status == 201);
-        }
-        "onem2m" => {
-            let instance = json!({"m2m:cin": {"rn": format!("v{value}"), "con": value}}).to_string();
-            return onem2m(&site.administrator(), "POST", "/cse-in/moved", 4, &instance).await == Some(201);
-        }
-        "mqtt" => {
-            command = Command::new("mosquitto_pub");
-            command.args([
-                "-h",
-                &edge.host,
-                "-p",
-                "8883",
-                "-u",
-                "meter",
-                "-P",
-                &password(site, "meter"),
-                "-i",
-                "meter",
-            ]);
-            command.args(["-q", "1", "-t", "mqtt", "-m", &value, "-d", "--cafile"]).arg(edge.ca());
-        }
-        _ => {
-            command = Command::new("coap-client-openssl");
-            command.args(["-u", "valve", "-k", VALVE_KEY, "-m", "post", "-e", &value, "-v", "6"]);
-            command.arg(format!(
-                "coaps://{}/m2m/applications/valve/containers/coap/contentInstances",
-                edge.host
-            ));
-        }
-    }
-    let Ok(output) = tokio::time::timeout(Duration::from_secs(10), command.kill_on_drop(true).output()).await
-    else {
-        return false;
-    };
-    let output = String::from_utf8_lossy(&output.expect("the client runs").stdout).into_owned();
-    output.contains("received PUBACK") || output.contains("c:2.01")
 }
 
 #[test]
@@ -189,6 +129,12 @@ fn a_planned_move_under_load_loses_no_acknowledged_write() {
         let key: String = VALVE_KEY.bytes().map(|byte| format!("{byte:02x}")).collect();
         fs::write(old.path("valve.key"), key).unwrap();
         old.ctl("device add valve --protocol coap --secret-file valve.key");
+        old.ctl("device add sensor --protocol lwm2m --secret-file valve.key");
+        old.ctl("device add box --protocol tr069 --out box.password");
+        old.ctl("device add phone --protocol oma-dm --out phone.password");
+        old.add_gateway();
+        old.gateway.start().await;
+        forwarding::start(&old).await;
         old.administrator().register("valve", &[]).await;
         forwarding::create_container(
             &old.administrator(),
@@ -210,6 +156,7 @@ fn a_planned_move_under_load_loses_no_acknowledged_write() {
             for value in (1..).take_while(|_| !is_demoted.load(Ordering::Relaxed)) {
                 if send(&old, protocol, value).await {
                     acknowledged.push(value);
+                    tokio::time::sleep(Duration::from_millis(20)).await;
                 } else {
                     tokio::time::sleep(Duration::from_millis(200)).await;
                 }
@@ -229,8 +176,23 @@ fn a_planned_move_under_load_loses_no_acknowledged_write() {
         old.banyan(&export(&old));
 
         let mut new = old.init_copy(output.split_once("\n\n").unwrap().1).await;
+        let authorities = old.nodes[0].settings()["authorities"].as_array().unwrap().clone();
+        for node in &new.nodes {
+            node.edit_settings(|all| all["authorities"].as_array_mut().unwrap().extend(authorities.clone()));
+        }
         new.start_cluster().await;
         assert!(ctl_json(&new, "promote")["fenced"].is_string());
+        let meter = old.application("meter").at(&new.edges[0]);
+        meter.post(&format!("{METER}/containers/http/readings"), 0).await.expect(201);
+        let continued = new.try_banyan(&export(&old));
+        let notes = String::from_utf8_lossy(&continued.stderr);
+        assert!(
+            notes.contains("was restored from cluster") && notes.contains("exported 1 rows"),
+            "{continued:?}"
+        );
+        assert!(error_of(&old, &export(&old)).contains("--adopt"));
+
+        old.link.point_at(&new.link).await;
         let operator = new.administrator();
         for (protocol, values) in PROTOCOLS.into_iter().zip(acknowledged) {
             assert!(values.len() > 1, "{protocol}");
@@ -243,20 +205,30 @@ fn a_planned_move_under_load_loses_no_acknowledged_write() {
                 }
                 continue;
             }
-            let owner = if protocol == "coap" { "valve" } else { "meter" };
-            let stored = new.banyan(&format!("get {owner}/{protocol} --since 1d -o raw"));
-            let stored: BTreeSet<usize> = stored.lines().map(|line| line.parse().unwrap()).collect();
+            if protocol == "gateway" {
+                let values: Vec<u32> = values.iter().map(|value| u32::try_from(*value).unwrap()).collect();
+                forwarding::wait_for_readings(&operator, forwarding::COPY, &values).await;
+                continue;
+            }
+            if let "tr069" | "oma-dm" = protocol {
+                let (device, attribute) =
+                    if protocol == "tr069" { ("box", "softwareVersion") } else { ("phone", "manufacturer") };
+                let info =
+                    operator.get(&format!("/m2m/scls/{device}/mgmtObjs/deviceInfo")).await.expect(200).json();
+                let version = info["etsiDeviceInfo"][attribute].as_str().and_then(|text| text.parse().ok());
+                assert!(version >= values.last().copied(), "{values:?}, {info}");
+                continue;
+            }
+            let container = match protocol {
+                "coap" => "valve/coap".to_owned(),
+                "lwm2m" => "/m2m/scls/sensor/containers/temperature".to_owned(),
+                _ => format!("meter/{protocol}"),
+            };
+            let rows = new.banyan(&format!("get {container} --since 1d -o raw"));
+            let stored: BTreeSet<usize> =
+                rows.lines().map(|row| row.trim_end_matches(".0").parse().unwrap()).collect();
             assert!(values.iter().all(|value| stored.contains(value)), "{protocol}: {values:?}, {stored:?}");
         }
-        let meter = old.application("meter").at(&new.edges[0]);
-        meter.post(&format!("{METER}/containers/http/readings"), 0).await.expect(201);
-        let continued = new.try_banyan(&export(&old));
-        let notes = String::from_utf8_lossy(&continued.stderr);
-        assert!(
-            notes.contains("was restored from cluster") && notes.contains("exported 1 rows"),
-            "{continued:?}"
-        );
-        assert!(error_of(&old, &export(&old)).contains("--adopt"));
 
         eventually(TIMEOUT, async || {
             old.edges[0].readiness().await.err().filter(|why| why.contains("replaced")).ok_or("ready")

@@ -3,7 +3,10 @@
 
 use crate::records::{self, QUEUE, QUEUED};
 use banyan_model::{
-    Path, TreeView, envelope,
+    Path, TreeView,
+    apply::Transaction,
+    envelope,
+    internal::merging::shift,
     key::{Key, Range},
     record::{Instance, Record},
 };
@@ -28,6 +31,43 @@ pub(crate) fn record<V: TreeView>(
 pub fn message<V: TreeView>(view: &V, container: &Path, sequence: u64) -> Result<Option<Instance>, V::Error> {
     let key = key(container, sequence);
     view.get(&key)?.map(|record| instance(view, &key.bytes, record)).transpose()
+}
+
+/// Returns a sequence number that no queued message is below; `None` without a queue.
+///
+/// # Errors
+/// The state cannot be read.
+pub fn first_sequence<V: TreeView>(view: &V, container: &Path) -> Result<Option<u64>, V::Error> {
+    Ok(record(view, container)?.map(|record| record.first))
+}
+
+/// Adds an offset to the sequence numbers of the queued messages in a range, as a restore has done with their instances.
+///
+/// # Errors
+/// The state cannot be read.
+pub fn renumber<V: TreeView>(
+    tree: &mut Transaction<'_, V>,
+    container: &Path,
+    sequences: std::ops::Range<u64>,
+    offset: u64,
+) -> Result<(), V::Error> {
+    let Some(mut record) = record(tree.view(), container)?.filter(|_| offset > 0) else { return Ok(()) };
+    let mut messages: Vec<Instance> = Vec::new();
+    let mut from = sequences.start;
+    while let Some(message) = next(tree.view(), container, from, sequences.end)? {
+        from = message.sequence + 1;
+        messages.push(message);
+    }
+    for mut message in messages.into_iter().rev() {
+        tree.delete(key(container, message.sequence));
+        shift(&mut message, offset);
+        tree.put(key(container, message.sequence), Record::Instance(message));
+    }
+    if let Some(first) = next(tree.view(), container, 0, u64::MAX)? {
+        record.first = first.sequence;
+        tree.put(Key::broker(container, QUEUE), records::encode(&record));
+    }
+    Ok(())
 }
 
 /// Returns the first queued message with `from <= sequence < to`.

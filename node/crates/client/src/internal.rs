@@ -12,7 +12,7 @@ pub use crate::failover::{
     BackupStatus, FailoverStatus, History, NeededKey, history, is_fenced, is_read_only, read_only_reason,
 };
 pub use crate::observe::messages::ReserveMemory;
-pub use crate::registry::access::device_access;
+pub use crate::registry::{access::device_access, import::restore_device};
 pub use crate::remote_clock::{NodeClocks, RemoteClock};
 pub use crate::usage::{USAGE_TIMEOUT, UsageLine, UsageReport};
 

@@ -5,7 +5,7 @@
 
 pub(crate) mod access;
 mod changes;
-mod import;
+pub(crate) mod import;
 mod search;
 
 pub use changes::PRESETS_LEASE;

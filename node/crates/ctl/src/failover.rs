@@ -1,16 +1,18 @@
-//! `banyan ctl promote` and `banyan ctl demote`, and the backup's lines in `banyan ctl status`.
+//! `banyan ctl promote`, `demote` and `shard reject-entry`, and the backup's lines in `banyan ctl status`.
 
 use crate::{CtlError, NodeArguments, members::Members, output::Output, progress::Progress};
 use banyan_client::{Actor, cluster::number, internal::FailoverStatus};
 use banyan_model::Timestamp;
 use banyan_program::output::note;
-use banyan_proto::v1::{DemoteRequest, PromoteReport, PromoteRequest, failover_client::FailoverClient};
+use banyan_proto::v1::{
+    DemoteRequest, PromoteReport, PromoteRequest, RejectEntryRequest, failover_client::FailoverClient,
+};
 use serde_json::json;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tonic::{Code, Response, Status, transport::Channel};
 
-const PROMOTE_TIMEOUT: Duration = Duration::from_secs(60);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The Raft group of the cluster metadata.
 const METADATA_GROUP: u64 = 0;
@@ -19,7 +21,7 @@ pub(crate) async fn promote(force: bool, node: &NodeArguments, output: Output) -
     let call = async |mut leader: FailoverClient<Channel>| {
         leader.promote(Actor::request(PromoteRequest { force })).await
     };
-    let PromoteReport { is_changed, fenced, warning } = call_leader(node, PROMOTE_TIMEOUT, call).await?;
+    let PromoteReport { is_changed, fenced, warning } = call_leader(node, CHANGE_TIMEOUT, call).await?;
     let fenced = (fenced != 0).then(|| number(fenced));
     let warning = Some(warning).filter(|warning| !warning.is_empty());
     output.print(
@@ -60,6 +62,29 @@ pub(crate) async fn demote(wait: Duration, node: &NodeArguments, output: Output)
              restore = {:?}\nrestore_until = {until:?}\nrestore_read_only = true\n",
             report.archive
         )
+    })
+}
+
+pub(crate) async fn reject_entry(
+    shard: u64,
+    index: u64,
+    dry_run: bool,
+    node: &NodeArguments,
+    output: Output,
+) -> Result<(), CtlError> {
+    let call = async |mut leader: FailoverClient<Channel>| {
+        leader.reject_entry(Actor::request(RejectEntryRequest { group: shard, index, dry_run })).await
+    };
+    let failure = call_leader(node, CHANGE_TIMEOUT, call).await?.failure;
+    let failure = Some(failure).filter(|failure| !failure.is_empty());
+    output.print(json!({ "shard": shard, "index": index, "dry_run": dry_run, "failure": failure }), || {
+        match failure {
+            None => format!("Entry {index} of shard {shard} is already rejected.\n"),
+            Some(failure) if dry_run => format!("Would reject entry {index} of shard {shard}: {failure}\n"),
+            Some(failure) => format!(
+                "Rejected entry {index} of shard {shard}: {failure}\nIts replicas are starting again; check `banyan ctl status`.\n"
+            ),
+        }
     })
 }
 

@@ -90,6 +90,23 @@ pub(crate) enum ShardCommand {
         #[command(flatten)]
         node: NodeArguments,
     },
+    /// Bring back a shard whose replicas have all stopped at the same log entry, by skipping that entry
+    ///
+    /// The entry's request was never acknowledged, and has no effect. This cannot be undone. `banyan ctl status` shows the
+    /// entry.
+    ///
+    /// Example: banyan ctl shard reject-entry 3 48211
+    RejectEntry {
+        /// Shard number, as shown by `banyan ctl status`
+        shard: u64,
+        /// Index of the log entry
+        index: u64,
+        /// Check that the entry can be rejected, and change nothing
+        #[arg(long)]
+        dry_run: bool,
+        #[command(flatten)]
+        node: NodeArguments,
+    },
     /// Move a replica of a shard from one member to another
     ///
     /// Example: banyan ctl shard move 3 --from node-1:7000 --to node-4:7000
@@ -200,6 +217,9 @@ pub(crate) async fn shard(command: ShardCommand, output: Output) -> Result<(), C
             wait.report(output, json!({ "shard": shard, "leader": shown(&to) }), message)
         }
         ShardCommand::RepairTime { shard, node } => crate::shard_time::repair(shard, &node, output).await,
+        ShardCommand::RejectEntry { shard, index, dry_run, node } => {
+            crate::failover::reject_entry(shard, index, dry_run, &node, output).await
+        }
         ShardCommand::Release { shard, node } => {
             place(&node, Kind::Release(shard)).await?;
             let message = format!("the cluster now chooses the leader of shard {shard}");

@@ -53,25 +53,57 @@ pub(crate) async fn run(restore: Restore, output: Output) -> Result<(), CtlError
         tokio::time::sleep(RETRY_DELAY).await;
         members.ask().await;
     };
-    let RestoreReport { resources, instances, content_bytes, kept, extended, skipped, replaced } = report;
+    let RestoreReport { resources, instances, content_bytes, replaced, .. } = report;
     let path = scl.address(&target);
     let at = at.map(|at| Timestamp(at).to_string());
-    let document = json!({
+    let device_note = Some(&report.device_note).filter(|note| !note.is_empty());
+    let mut document = json!({
         "path": path, "at": at, "dry_run": dry_run, "replaced": replaced, "resources": resources, "instances": instances,
-        "content_bytes": content_bytes, "kept": kept, "extended": extended, "skipped": skipped,
+        "content_bytes": content_bytes, "device": report.device, "device_note": device_note,
     });
+    let mut notes = String::new();
+    for (key, count, what) in counts(&report) {
+        document[key] = count.into();
+        notes.extend((count > 0).then(|| format!("{count} {what}.\n")));
+    }
+    notes += &match (report.device, device_note) {
+        (true, None) => "The device gets its record back.\n".to_owned(),
+        (true, Some(note)) => format!("The device gets its record back; {note}.\n"),
+        (false, Some(note)) => format!("warning: the device does not get its record back: {note}.\n"),
+        (false, None) => String::new(),
+    };
     output.print(document, || {
         let verb = if dry_run { "Would restore" } else { "Restored" };
         let time = at.map(|at| format!(" as of {at}")).unwrap_or_default();
         let replacing = if replaced { ", replacing the current resource" } else { "" };
-        let lines = [
-            (kept, "resources still exist and stay as they are"),
-            (extended, "resources have expired since, and get one more day"),
-            (skipped, "resources are left out: expired ones, MQTT sessions and unfinished commands"),
-        ];
-        let notes: String = lines.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("{count} {what}.\n")).collect();
         format!("{verb} {path}{time}{replacing}: {resources} resources and {instances} instances with {content_bytes} bytes.\n{notes}")
     })
+}
+
+/// Returns the other numbers of a report, each with its JSON key and its explanation.
+fn counts(report: &RestoreReport) -> [(&'static str, u64, &'static str); 8] {
+    [
+        ("kept", report.kept, "resources still exist"),
+        ("merged", report.merged, "resources were created again since, and keep their new data"),
+        ("raised_limits", report.raised_limits, "containers get their earlier, higher limits back"),
+        ("renumbered", report.renumbered, "containers give their new instances other generated names"),
+        ("extended", report.extended, "resources have expired since, and get one more day"),
+        (
+            "skipped",
+            report.skipped,
+            "resources are left out: expired ones, MQTT sessions and unfinished commands",
+        ),
+        (
+            "above_limits",
+            report.above_limits,
+            "instances are left out, because the limits of their containers would evict them",
+        ),
+        (
+            "displaced",
+            report.displaced,
+            "instances are left out, because newer ones have taken their place; run the command again, or use --replace",
+        ),
+    ]
 }
 
 /// Sends the request to the leader. Once the leader has started to write, a retry must continue instead of replacing.

@@ -28,7 +28,7 @@ pub(crate) use failover::FailoverError;
 pub(crate) use resource::ResourceError;
 
 use crate::{
-    directory::{Directory, KEYS_GROUP, View},
+    directory::{Directory, Halt, KEYS_GROUP, View},
     request::RequestRouter,
     security::Keys,
     subtree::Shards,
@@ -78,6 +78,8 @@ pub(crate) struct NodeParts {
     pub(crate) router: RequestRouter,
     pub(crate) client: Client,
     pub(crate) tls: Option<Tls>,
+    /// Calls [`Directory::halt`] for a group.
+    pub(crate) halt: Box<dyn Fn(u64) -> BoxFuture<'static, Option<Halt>> + Send + Sync>,
     /// The directory in which a shard's earlier state is rebuilt.
     pub(crate) scratch: PathBuf,
 }

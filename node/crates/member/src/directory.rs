@@ -30,6 +30,7 @@ mod reconcile;
 mod records;
 mod recovery;
 mod registration;
+mod rejected;
 mod restore;
 mod shards;
 mod split;
@@ -44,6 +45,7 @@ pub use founding::FoundingError;
 pub use leave::was_emptied;
 pub use map::View;
 pub use recovery::RecoveryError;
+pub(crate) use rejected::Halt;
 pub use restore::RestoreError;
 pub(crate) use restore::RestoreOptions;
 

@@ -350,6 +350,13 @@ impl Node {
                 router: router.clone(),
                 client: client.clone(),
                 tls: tls.clone(),
+                halt: Box::new({
+                    let parts = (directory.clone(), tls.clone());
+                    move |group| {
+                        let (directory, tls) = parts.clone();
+                        Box::pin(async move { directory.halt(&rpc::Remote { tls }, group).await.ok() })
+                    }
+                }),
                 scratch: config.data.join("restore.scratch"),
             },
         );

@@ -139,6 +139,8 @@ pub(crate) async fn serve_all(
     let failover = backups.clone().map(|backups| failover::Service {
         backups,
         client: client.clone(),
+        directory: directory.clone(),
+        neighbours: Remote { tls: tls.clone() },
         guard,
         stopping: stopping.clone(),
     });

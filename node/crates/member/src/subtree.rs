@@ -63,4 +63,4 @@ pub(crate) use requests::{
 };
 pub use rights::{Lease, LeaseFuture, Rights, RightsError, Source};
 pub use shards::{Shards, WeakShards};
-pub(crate) use state::rebuild::RebuiltShard;
+pub(crate) use state::{rebuild::RebuiltShard, restore_entry::encode_renumbering};

@@ -24,6 +24,16 @@ pub mod access_context {
 }
 pub use crate::space::{is_marked_partition, partition_mark};
 
+/// Restores into resources that exist.
+pub mod merging {
+    pub use crate::apply::journal::renew_versions;
+    pub use crate::apply::restore::{
+        amend::{LIMITS, amend, amended, may_merge},
+        insert::{Insertion, Room, Standing, insert, standing},
+        renumber::{Renumbering, first_renumbering, renumber, shift},
+    };
+}
+
 /// Deletions that take several log entries.
 pub mod deletion {
     pub use crate::apply::deletion_step::{apply_step, enable_steps};
@@ -33,6 +43,11 @@ pub mod deletion {
 }
 pub use crate::apply::unused::{ContainerUse, REMOVABLE, keeps_less, remove_if_unused, retention_end};
 pub use crate::query::{label_pattern::matches_label, nested::nested_containers};
+
+/// Returns the resource that an operation changes, if it names one.
+pub fn operation_target(operation: &crate::Operation) -> Option<&crate::Path> {
+    crate::command::operation_target(operation)
+}
 
 /// Returns the key of a container's index of names.
 pub fn name_index_key(container: &crate::Path) -> crate::key::Key {

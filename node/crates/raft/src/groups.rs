@@ -43,6 +43,7 @@ pub struct Groups {
     votes_from: Mutex<BTreeMap<GroupId, u64>>,
     /// The preferred first leader of each group.
     first_leaders: Mutex<BTreeMap<GroupId, NodeId>>,
+    pub(crate) rejections: crate::rejection::Rejections,
     /// See [`Groups::hold_logs`].
     pub(crate) held_logs: Mutex<BTreeMap<GroupId, u64>>,
     /// See [`crate::disk_space::record_shipped`].
@@ -89,6 +90,7 @@ impl Groups {
             groups: RwLock::default(),
             votes_from: Mutex::default(),
             first_leaders: Mutex::default(),
+            rejections: Mutex::default(),
             held_logs: Mutex::default(),
             shipped: Mutex::default(),
             log_entries_max: Mutex::default(),
@@ -195,8 +197,9 @@ impl Groups {
         config.enable_tick = !may_sleep;
         let id = (self.node, group);
         let folder = (dir, self.store.room());
-        let shared =
+        let mut shared =
             ReplicaContext::new(id, &self.config, folder, permits, silent_for, votes_from, may_sleep);
+        shared.rejected = self.rejections.lock().remove(&group).unwrap_or_default();
         let shared = Arc::new(shared);
         let source = Source { group, state: self.store.state(group), replica, _store_guard: store_guard };
         let machine =

@@ -5,6 +5,7 @@ use banyan_proto::release::LaterFeature;
 use banyan_storage::{GroupId, ReadView};
 use std::io;
 
+pub use crate::rejection::{catch_panic, failed_command, reject_commands, skips};
 pub use crate::reversion::log_reversions;
 
 /// Returns true if a group's log has enabled a feature. A batch never continues past the entry that enables one, so

@@ -32,6 +32,7 @@ mod log;
 mod log_budget;
 mod machine;
 mod reclaim;
+mod rejection;
 mod replay;
 mod shipping;
 mod snapshot;

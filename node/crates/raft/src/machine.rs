@@ -19,6 +19,7 @@ use openraft::storage::{EntryResponder, RaftStateMachine, SnapshotMeta};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use prost::Message;
 
+use crate::rejection::panic_text;
 use crate::shared::ReplicaContext;
 use crate::snapshot::{Content, Source};
 use crate::types::{Command, CommittedTerm, LogId, Membership, Reply, StoredMembership, Types};
@@ -147,12 +148,28 @@ fn follows(last: Option<u64>, index: u64) -> Result<(), String> {
 #[derive(Default)]
 struct PendingBatch {
     commands: Vec<Bytes>,
-    /// For each entry its index, `true` if it is a command, and the responder if a caller is waiting.
-    entries: Vec<(u64, bool, Option<openraft::storage::ApplyResponder<Types>>)>,
+    /// For each entry its ID, `true` if it is a command, and the responder if a caller is waiting.
+    entries: Vec<(LogId, bool, Option<openraft::storage::ApplyResponder<Types>>)>,
     bytes: usize,
     last: Option<LogId>,
     membership: Option<StoredMembership>,
     features: Vec<v1::Feature>,
+}
+
+/// Why a batch cannot be applied.
+struct Failure {
+    reason: String,
+    /// The failed command's position in `PendingBatch::entries`, and its identity.
+    command: Option<(usize, v1::LoggedCommand)>,
+}
+
+impl PendingBatch {
+    /// Drops the entries from a position on.
+    fn truncate(&mut self, position: usize) {
+        self.entries.truncate(position);
+        self.commands.truncate(self.entries.iter().filter(|(_, is_command, _)| *is_command).count());
+        self.last = self.entries.last().map(|(id, ..)| *id);
+    }
 }
 
 impl StateMachine {
@@ -177,7 +194,10 @@ impl StateMachine {
             return Ok(());
         };
         let mut batch = Batch::default();
-        let replies = self.apply_commands(&pending, &mut batch)?;
+        let replies = match self.apply_commands(&pending, &mut batch) {
+            Ok(replies) => replies,
+            Err(failure) => return Err(self.stop_at(pending, failure)),
+        };
 
         batch.put(applied_key(self.source.group), wire::log_id_to(last).encode_to_vec().into(), false);
         if let Some(membership) = pending.membership {
@@ -220,22 +240,37 @@ impl StateMachine {
         Ok(())
     }
 
-    fn apply_commands(&self, pending: &PendingBatch, batch: &mut Batch) -> io::Result<Vec<Bytes>> {
+    /// Applies the entries before the failed one, so that all replicas stop in the same state, however they batch their entries.
+    fn stop_at(&mut self, mut pending: PendingBatch, Failure { reason, command }: Failure) -> io::Error {
+        if let Some((position, command)) = command {
+            pending.truncate(position);
+            // The failure may have left the replica's caches inconsistent.
+            self.source.replica.restored();
+            if let Err(earlier) = self.commit(pending) {
+                return earlier;
+            }
+            self.shared.failed.get_or_init(|| command);
+        }
+        self.stop(reason)
+    }
+
+    fn apply_commands(&self, pending: &PendingBatch, batch: &mut Batch) -> Result<Vec<Bytes>, Failure> {
         if pending.commands.is_empty() {
             return Ok(Vec::new());
         }
-        // A panic may leave the replica's caches inconsistent; they are not used again, because this replica stops.
         let failure =
             match catch_unwind(AssertUnwindSafe(|| self.source.replica.apply(&pending.commands, batch))) {
                 Ok(Ok(replies)) if replies.len() == pending.commands.len() => return Ok(replies),
                 failure => failure,
             };
-        let indices: Vec<u64> = pending
-            .entries
-            .iter()
-            .filter(|(_, is_command, _)| *is_command)
-            .map(|(index, ..)| *index)
-            .collect();
+        let commands = pending.entries.iter().enumerate().filter(|(_, (_, is_command, _))| *is_command);
+        let (positions, indices): (Vec<usize>, Vec<u64>) =
+            commands.map(|(position, (id, ..))| (position, id.index)).unzip();
+        let failed = match &failure {
+            Ok(Err(stop)) => stop.command.filter(|command| *command < indices.len()),
+            Err(_) if indices.len() == 1 => Some(0),
+            _ => None,
+        };
         let range = match indices.as_slice() {
             [] => String::new(),
             [one] => format!("at entry {one}"),
@@ -249,13 +284,14 @@ impl StateMachine {
                     pending.commands.len()
                 )
             }
-            Ok(Err(stop)) => match stop.command.and_then(|command| indices.get(command)) {
-                Some(index) => format!("apply stopped at entry {index}: {stop}"),
+            Ok(Err(stop)) => match failed {
+                Some(failed) => format!("apply stopped at entry {}: {stop}", indices[failed]),
                 None => format!("apply stopped {range}: {stop}"),
             },
             Err(panic) => format!("apply panicked {range}: {}", panic_text(&*panic)),
         };
-        Err(self.stop(reason))
+        let identify = |at: usize| (positions[at], self.shared.identify(indices[at], &pending.commands[at]));
+        Err(Failure { reason, command: failed.map(identify) })
     }
 
     fn stop(&self, reason: String) -> io::Error {
@@ -268,14 +304,6 @@ async fn make_durable(state: &GroupState) -> io::Result<()> {
     let state = state.clone();
     let result = task::blocking(move || state.make_durable()).await.map_err(io::Error::other)?;
     result.map_err(io::Error::other)
-}
-
-fn panic_text(panic: &(dyn std::any::Any + Send)) -> &str {
-    panic
-        .downcast_ref::<String>()
-        .map(String::as_str)
-        .or_else(|| panic.downcast_ref::<&str>().copied())
-        .unwrap_or("no message")
 }
 
 impl RaftStateMachine<Types> for StateMachine {
@@ -292,7 +320,7 @@ impl RaftStateMachine<Types> for StateMachine {
     {
         let mut pending = PendingBatch::default();
         while let Some(next) = entries.next().await {
-            let (entry, responder) =
+            let (mut entry, responder) =
                 next.map_err(|error| self.stop(format!("cannot read the log: {error}")))?;
             let index = entry.log_id.index;
             let last = pending.last.or(self.applied.last).map(|last| last.index);
@@ -308,10 +336,16 @@ impl RaftStateMachine<Types> for StateMachine {
                 self.commit(std::mem::take(&mut pending))?;
                 return Err(self.stop(format!("apply stopped at entry {index}: {outdated}")));
             }
+            if self.shared.is_rejected(&entry) {
+                tracing::warn!(group = self.source.group.0, index, "skipped a rejected log entry");
+                entry.payload = EntryPayload::Blank;
+            }
             let is_alone = match &entry.payload {
                 EntryPayload::Normal(Command::Given(command)) => self.source.replica.is_alone(command),
                 // Every replica must see a feature from the same command on (`internal::uses`).
                 EntryPayload::Normal(Command::Features(_)) => true,
+                // A batch that is cut before a failed command must not keep a later membership.
+                EntryPayload::Membership(_) => true,
                 _ => false,
             };
             if is_alone {
@@ -336,7 +370,7 @@ impl RaftStateMachine<Types> for StateMachine {
                     false
                 }
             };
-            pending.entries.push((index, is_command, responder));
+            pending.entries.push((entry.log_id, is_command, responder));
             if is_alone || pending.entries.len() >= BATCH_ENTRIES || pending.bytes >= BATCH_BYTES {
                 self.commit(std::mem::take(&mut pending))?;
             }

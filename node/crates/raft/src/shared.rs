@@ -78,6 +78,9 @@ pub(crate) struct ReplicaContext {
     pub(crate) sent: CopyTransfers,
     /// Snapshots installed since the replica started.
     pub(crate) snapshots_installed: AtomicU64,
+    /// See [`crate::rejection`].
+    pub(crate) rejected: Vec<v1::LoggedCommand>,
+    pub(crate) failed: OnceLock<v1::LoggedCommand>,
     stopped: OnceLock<String>,
 }
 
@@ -121,6 +124,8 @@ impl ReplicaContext {
             surplus: AtomicU64::new(0),
             sent: CopyTransfers::default(),
             snapshots_installed: AtomicU64::new(0),
+            rejected: Vec::new(),
+            failed: OnceLock::new(),
             stopped: OnceLock::new(),
         }
     }

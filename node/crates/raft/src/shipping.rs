@@ -5,10 +5,11 @@ use std::io;
 
 use banyan_storage::GroupId;
 use bytes::Bytes;
+use openraft::EntryPayload;
 
 use crate::group::Group;
 use crate::groups::Groups;
-use crate::types::LogId;
+use crate::types::{Entry, LogId};
 use crate::{log, wire};
 
 /// The term and the index of a log entry.
@@ -45,6 +46,17 @@ impl AppliedLog {
 
 fn position(id: LogId) -> LogPosition {
     (*id.leader_id, id.index)
+}
+
+/// Returns a blank entry for a rejected one, so that no replay applies it.
+fn without_rejected(group: &Group, index: u64, encoded: Bytes) -> io::Result<Bytes> {
+    let shared = &group.inner.shared;
+    if shared.rejected.iter().all(|rejected| rejected.index != index) {
+        return Ok(encoded);
+    }
+    let entry = wire::entry_from(encoded)?;
+    let blank = Entry { log_id: entry.log_id, payload: EntryPayload::Blank, encoded: Bytes::new() };
+    Ok(wire::entry_to(if shared.is_rejected(&entry) { blank } else { entry }))
 }
 
 impl Group {
@@ -103,7 +115,7 @@ impl Groups {
             for (index, entry) in read {
                 next = index + 1;
                 bytes += entry.len();
-                entries.push(entry);
+                entries.push(without_rejected(group, index, entry)?);
             }
         }
         let reached = entries.last().map(id_of).transpose()?.map_or(after, position);

@@ -6,6 +6,7 @@
 mod access;
 mod details;
 mod put;
+mod restore;
 
 use crate::{Protocol, audit, device, presets, records};
 use banyan_model::{
@@ -160,6 +161,7 @@ impl<'a, V: TreeView> Context<'a, V> {
     fn run(&mut self, name: &str, kind: Kind) -> Applied<V> {
         match kind {
             Kind::Put(put) => self.put(name, *put),
+            Kind::Restore(earlier) => self.restore(name, *earlier),
             Kind::Claim(claim) => self.claim(name, claim),
             Kind::Block(block) => self.block(name, block),
             Kind::Unblock(_) => self.unblock(name),

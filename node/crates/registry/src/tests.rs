@@ -157,6 +157,32 @@ fn a_notice_is_kept_until_the_key_group_has_its_latest_version() {
 }
 
 #[test]
+fn a_restore_undoes_a_deletion_but_no_rotation() {
+    for (protocol, added_again, passwords) in [
+        (Protocol::Mqtt, false, ["old", "", ""]),
+        (Protocol::Mqtt, true, ["old", "new", ""]),
+        (Protocol::Coap, true, ["new", "", ""]),
+    ] {
+        let mut shard = Shard::default();
+        shard.put("a", protocol, "old", PutMode::Import);
+        shard.label("a", "region", "north");
+        let restore = Kind::Restore(Box::new(shard.record("a")));
+        shard.run("a", Kind::Delete(v1::DeleteDevice::default()));
+        if added_again {
+            shard.put("a", protocol, "new", PutMode::Add);
+        }
+        assert_eq!(shard.run("a", restore.clone()).status(), RegistryStatus::Changed);
+        assert_eq!(shard.passwords("a"), passwords);
+        assert_eq!(shard.candidates(&["region=north".to_owned()]), ["a"]);
+        assert!(!shard.record("a").is_blocked);
+
+        shard.run("a", Kind::Rotate(v1::RotateSecret { secret: secret("rotated"), is_immediate: true }));
+        assert_eq!(shard.run("a", restore).status(), RegistryStatus::Unchanged);
+        assert_eq!(shard.passwords("a"), ["rotated", "", ""]);
+    }
+}
+
+#[test]
 fn a_deleted_device_keeps_neither_secrets_nor_labels() {
     let mut shard = Shard::default();
     shard.put("a", Protocol::Mqtt, "x", PutMode::Import);

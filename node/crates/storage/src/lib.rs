@@ -60,4 +60,10 @@ pub mod internal {
     pub use crate::space::{DiskGauge, DiskLevel};
     pub use crate::state::{committed_bytes, is_background, mark_background};
     pub use crate::store::{disk_gauge, enable_compact_records, state_status};
+
+    /// Returns true if `BANYAN_PLANTED` asks for a panic in a shard's `apply`.
+    #[inline]
+    pub fn has_planted_panic() -> bool {
+        crate::planted::has_panic()
+    }
 }

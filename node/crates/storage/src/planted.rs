@@ -68,6 +68,9 @@ const BROKER_BUGS: [(&str, BrokerBug); 5] = [
     ("mqtt-deletes-early", BrokerBug::DeletesEarly),
 ];
 
+/// The name in `BANYAN_PLANTED` of a panic in a shard's `apply`, at every write to a resource that is called `poison`.
+const PANIC: &str = "apply-panics";
+
 thread_local! {
     static CHOSEN: Cell<Option<Bug>> = const { Cell::new(None) };
     static TURNS: Cell<u64> = const { Cell::new(0) };
@@ -98,14 +101,23 @@ pub fn has_broker_bug(bug: BrokerBug) -> bool {
     cfg!(debug_assertions) && of_process().1 == Some(bug)
 }
 
-fn of_process() -> (Option<Bug>, Option<BrokerBug>) {
-    static OF_PROCESS: OnceLock<(Option<Bug>, Option<BrokerBug>)> = OnceLock::new();
+/// Returns true if the bug [`PANIC`] is active in the process.
+#[inline]
+pub(crate) fn has_panic() -> bool {
+    cfg!(debug_assertions) && of_process().2
+}
+
+fn of_process() -> (Option<Bug>, Option<BrokerBug>, bool) {
+    static OF_PROCESS: OnceLock<(Option<Bug>, Option<BrokerBug>, bool)> = OnceLock::new();
     *OF_PROCESS.get_or_init(|| {
-        let Ok(name) = std::env::var("BANYAN_PLANTED") else { return (None, None) };
+        let Ok(name) = std::env::var("BANYAN_PLANTED") else { return (None, None, false) };
         let bug = Bug::ALL.into_iter().find(|bug| bug.name() == name);
         let broker_bug = BROKER_BUGS.into_iter().find(|(known, _)| *known == name).map(|(_, bug)| bug);
-        assert!(bug.is_some() || broker_bug.is_some(), "BANYAN_PLANTED: unknown bug {name:?}");
+        assert!(
+            bug.is_some() || broker_bug.is_some() || name == PANIC,
+            "BANYAN_PLANTED: unknown bug {name:?}"
+        );
         tracing::warn!(bug = name, "a deliberate bug is enabled in this process");
-        (bug, broker_bug)
+        (bug, broker_bug, name == PANIC)
     })
 }

@@ -60,6 +60,43 @@ pub(super) async fn rows(matrix: &Matrix, site: &Site, edges: [&Server; 2]) {
     }
 }
 
+/// Deletes devices and restores them from a backup. Each must be rejected in between, and work with its old credential afterwards.
+pub(super) async fn restore_row(site: &Site) -> Vec<Cell> {
+    let fleets = for_all_columns(async |column| {
+        exempt(
+            !uses_ctl(column),
+            "a restore takes seconds, so only one operation of each protocol is checked",
+        )?;
+        Fleet::new(site, [site.edge(); 2], column)
+    })
+    .await;
+    let imported =
+        site.import(fleets.iter().flatten().flat_map(|fleet| &fleet.devices).map(|one| &one.account)).await;
+    let prepare = async |fleet: &Result<Fleet<'_>, Verdict>| -> Cell {
+        let devices = &fleet.as_ref().map_err(Clone::clone)?.devices;
+        imported.clone()?;
+        let create =
+            async |device: &Device<'_>, ()| Ok(site.create_resources(&device.account).await.map(drop)?);
+        for_each(devices, vec![(); devices.len()], create).await.map(drop)
+    };
+    let prepared = join_all(fleets.iter().map(prepare)).await;
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let backup = directory.path().to_str().expect("the path is text");
+    site.ctl(&["backup", backup]).await.expect("the backup succeeds");
+    let run = async |(fleet, prepared): (Result<Fleet<'_>, Verdict>, Cell)| {
+        prepared?;
+        let devices = fleet?.devices;
+        let undo = async |device: &Device<'_>, ()| {
+            site.change_device(device.operator, "delete", &device.account).await?;
+            require_rejection(device.edge, &device.account).await?;
+            site.ctl(&["restore", &device.account.container.owner, "--from", backup]).await?;
+            Trial::open(site, device.edge, device.account.clone()).await.map(drop)
+        };
+        for_each(&devices, vec![(); devices.len()], undo).await.map(drop)
+    };
+    join_all(fleets.into_iter().zip(prepared).map(run)).await
+}
+
 /// Exempts the columns whose clients cannot be imported into the registry.
 pub(super) fn has_devices(column: Column) -> Cell {
     exempt(column.is_gateway(), "`banyan ctl` does not connect to a gateway")?;

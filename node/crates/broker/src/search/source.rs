@@ -46,11 +46,12 @@ pub(super) fn find<V: TreeView>(
         let oldest = if state.count == 0 { state.next } else { state.oldest };
         let sequence = tree.first_instance_not(container, (oldest, state.next), is_before)?;
         let mut queued = None;
-        if sequence == oldest
-            && let Some(record) = queue::record(tree.view, container)?
+        // A restore can put older instances below the evicted ones.
+        if let Some(record) = queue::record(tree.view, container)?
+            && (sequence == oldest || tree.instance(container, sequence - 1)?.is_none())
         {
-            has_overflowed = record.overflow_order > after && record.overflow_sequence < oldest;
-            queued = queue::first_after(tree.view, container, (record.first, oldest), after)?;
+            has_overflowed = record.overflow_order > after && record.overflow_sequence < sequence;
+            queued = queue::first_after(tree.view, container, (record.first, sequence), after)?;
         }
         if queued.is_some() || sequence == state.next { queued } else { tree.instance(container, sequence)? }
     };

@@ -173,6 +173,24 @@ impl Registry {
         Ok(results)
     }
 
+    /// Claims a login name for a device, and returns the rejection if another device has it.
+    async fn claim_one(
+        &self,
+        login: (LoginKind, &str),
+        name: &str,
+        template: &v1::RegistryBatch,
+    ) -> Result<Option<v1::RegistryResult>, RequestError> {
+        let mut result = self
+            .write(vec![claim(login.0, login.1, name, "")], template)
+            .await?
+            .pop()
+            .ok_or_else(unexpected)?;
+        if let Some(holder) = result.holder.take() {
+            result = self.take_over(login, name, holder, template).await?;
+        }
+        Ok((result.status() == RegistryStatus::Rejected).then_some(result))
+    }
+
     /// Claims a login name that points to another device, if that device does not have it.
     async fn take_over(
         &self,
@@ -198,6 +216,35 @@ impl Registry {
         }
         let result = self.write(vec![claim(kind, login, name, &holder)], template).await?.pop();
         Ok(result.filter(|result| result.status() != RegistryStatus::Taken).unwrap_or(pending))
+    }
+}
+
+/// Restores the record of a deleted device, unless another device has taken one of its login names.
+///
+/// # Errors
+/// [`RequestError`]; the record may have been restored.
+pub async fn restore_device(
+    registry: &Registry,
+    record: v1::DeviceRecord,
+    template: &v1::RegistryBatch,
+) -> Result<v1::RegistryResult, RequestError> {
+    let unaudited = v1::RegistryBatch { audit: None, ..template.clone() };
+    for login in device::logins(&record.name, record.logins.as_ref()) {
+        if let Some(rejection) = registry.claim_one(login, &record.name, &unaudited).await? {
+            return Ok(rejection);
+        }
+    }
+    let name = record.name.clone();
+    let operation = v1::RegistryOperation { name: name.clone(), kind: Some(Kind::Restore(Box::new(record))) };
+    let write =
+        async || registry.write(vec![operation.clone()], template).await?.pop().ok_or_else(unexpected);
+    let mut result = write().await?;
+    let Some(holder) = result.holder.take() else { return Ok(result) };
+    let result = registry.take_over((LoginKind::User, &name), &name, holder, &unaudited).await?;
+    if result.status() == RegistryStatus::Rejected || template.is_dry_run {
+        Ok(result)
+    } else {
+        write().await
     }
 }
 

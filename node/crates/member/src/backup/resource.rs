@@ -1,8 +1,10 @@
 //! Restores a resource with everything below it into the running cluster (docs/decisions/0101).
 //!
 //! The leader of the resource's shard rebuilds the earlier shard in a scratch store. It then walks the resource twice: first
-//! to count and to find conflicts, and then to propose what the running shard lacks.
+//! to count and to find conflicts, and then to propose what the running shard lacks. The record of a deleted device follows.
 
+mod device;
+mod merge;
 mod walk;
 
 use super::{
@@ -12,7 +14,7 @@ use super::{
 use crate::subtree::{RebuiltShard, ShardError, ShardHandle};
 use banyan_backup::{ArchiveError, Place, RestorePoint};
 use banyan_model::{
-    Operation, Path, ResourceType, ResponsePrimitive, StatusCode, SubtreeRoot, Timestamp, Value,
+    Body, Operation, Path, ResourceType, ResponsePrimitive, StatusCode, SubtreeRoot, Timestamp, Value,
     onem2m::{address, extra},
     path::Slot,
     placement::{Shard, ShardId},
@@ -24,8 +26,10 @@ use banyan_proto::{
     v1,
 };
 use banyan_storage::Store;
+use prost::Message;
 use std::{
     fs, io,
+    ops::RangeInclusive,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -78,6 +82,14 @@ struct Job<'a> {
     progress: watch::Sender<v1::RestoreProgress>,
 }
 
+/// A shard as it was at the chosen time.
+struct Earlier<'a> {
+    shard: RebuiltShard,
+    slots: RangeInclusive<u64>,
+    point: RestorePoint,
+    _scratch: Scratch<'a>,
+}
+
 /// Closes and deletes the scratch store when it is dropped.
 struct Scratch<'a>(Store, &'a Backups);
 
@@ -125,15 +137,7 @@ impl Backups {
             let job = Job { backups: &self, request, path, shard, progress };
             job.report("finding the backup", 0, 0);
             let _permit = self.scratch_permit.acquire().await.map_err(failed)?;
-            let point = job.open().await?;
-            let config = banyan_storage::Config { overlay_bytes_max: 32 << 20, ..Default::default() };
-            let scratch = Scratch(Store::open(&self.node.scratch, config).map_err(failed)?, &self);
-            banyan_storage::internal::enable_compact_records(&scratch.0).map_err(failed)?;
-            match job.rebuild(&scratch.0, &point).await {
-                Ok(earlier) => job.copy(&earlier, &point, actor).await,
-                // The check also reports the times that a damaged archive can still restore.
-                Err(error) => Err(point.check().await.map_or_else(failed, |()| error.into())),
-            }
+            job.run(actor).await
         }))
         .await
     }
@@ -158,9 +162,46 @@ impl Job<'_> {
         });
     }
 
-    async fn open(&self) -> Result<RestorePoint, ResourceError> {
-        let until = self.request.until_ms.map(Timestamp);
-        let slot = Some(self.path.slot().0);
+    async fn run(&self, actor: v1::Actor) -> Result<v1::RestoreReport, ResourceError> {
+        let mut earlier = self.load(self.request.until_ms.map(Timestamp), self.path.slot()).await?;
+        let time = earlier.point.snapshots().manifest().about.begun.clone();
+        let audit = v1::AuditRecord {
+            actor: Some(actor),
+            action: "restore".to_owned(),
+            target: self.shard.scl().address(&self.path),
+            detail: format!("from {time}"),
+            id: rand::random(),
+            ..Default::default()
+        };
+        let mut report = self.copy(&earlier.shard, &time, audit.clone()).await?;
+        if let Some(name) = self.deleted_device(Timestamp::parse(&time)).await? {
+            // The record of an application is usually in another shard.
+            let slot = banyan_registry::device::slot(name);
+            if !earlier.slots.contains(&slot.0) {
+                let until = earlier.point.until();
+                drop(earlier);
+                earlier = self.load(until, slot).await?;
+            }
+            self.restore_device(&earlier.shard, name, audit, &mut report).await?;
+        }
+        Ok(report)
+    }
+
+    /// Rebuilds the shard that had a slot, in the scratch directory.
+    async fn load(&self, until: Option<Timestamp>, slot: Slot) -> Result<Earlier<'_>, ResourceError> {
+        let point = self.open(until, slot).await?;
+        let config = banyan_storage::Config { overlay_bytes_max: 32 << 20, ..Default::default() };
+        let scratch = Scratch(Store::open(&self.backups.node.scratch, config).map_err(failed)?, self.backups);
+        banyan_storage::internal::enable_compact_records(&scratch.0).map_err(failed)?;
+        match self.rebuild(&scratch.0, &point, slot).await {
+            Ok((shard, slots)) => Ok(Earlier { shard, slots, point, _scratch: scratch }),
+            // The check also reports the times that a damaged archive can still restore.
+            Err(error) => Err(point.check().await.map_or_else(failed, |()| error.into())),
+        }
+    }
+
+    async fn open(&self, until: Option<Timestamp>, slot: Slot) -> Result<RestorePoint, ResourceError> {
+        let slot = Some(slot.0);
         let opened = match (self.request.from.as_str(), self.backups.archive()) {
             ("", Some(archive)) => archive.point(until, slot).await,
             ("", None) => {
@@ -181,13 +222,18 @@ impl Job<'_> {
         Ok(point)
     }
 
-    /// Rebuilds the shard that had the resource.
-    async fn rebuild(&self, scratch: &Store, point: &RestorePoint) -> Result<RebuiltShard, Cause> {
+    /// Returns the shard with its slots.
+    async fn rebuild(
+        &self,
+        scratch: &Store,
+        point: &RestorePoint,
+        slot: Slot,
+    ) -> Result<(RebuiltShard, RangeInclusive<u64>), Cause> {
         let node = &self.backups.node;
         let manifest = point.snapshots().manifest();
         let mut shards = manifest.parts.iter().filter_map(|part| Some((part, part.slots?)));
         let (part, slots) = shards
-            .find(|(_, slots)| (slots.first_slot..=slots.last_slot).contains(&self.path.slot().0))
+            .find(|(_, slots)| (slots.first_slot..=slots.last_slot).contains(&slot.0))
             .ok_or("the backup lacks the shard of the resource")?;
         let needed = SPACE_FACTOR * part.bytes;
         let check_room = |bytes| -> Result<(), Cause> {
@@ -208,18 +254,17 @@ impl Job<'_> {
         })
         .await?;
         earlier.detach()?;
-        Ok(earlier)
+        Ok((earlier, slots.first_slot..=slots.last_slot))
     }
 
     async fn copy(
         &self,
         earlier: &RebuiltShard,
-        point: &RestorePoint,
-        actor: v1::Actor,
+        time: &str,
+        mut audit: v1::AuditRecord,
     ) -> Result<v1::RestoreReport, ResourceError> {
         let Job { path, shard, request, .. } = self;
         let address = shard.scl().address(path);
-        let time = &point.snapshots().manifest().about.begun;
         let mut root = match earlier.read(|tree| tree.resource(path)).map_err(failed)? {
             Some(root) if root.representation.resource_type.def().category != Category::Collection => root,
             Some(_) => {
@@ -244,7 +289,7 @@ impl Job<'_> {
         let replaced = exists && request.replace;
         let mut count = Walk::new(earlier, (!replaced).then_some(shard), root.clone());
         while count.next_entry().await?.is_some() {}
-        if count.report.resources + count.report.kept == 0 {
+        if count.report.resources + count.report.kept + count.report.merged == 0 {
             let why = format!(
                 "{address} has expired, or is an MQTT session or an unfinished command; create it again"
             );
@@ -269,25 +314,57 @@ impl Job<'_> {
         if is_created {
             self.reserve_name(&mut root).await?;
         }
-        let mut audit = Some(v1::AuditRecord {
-            actor: Some(actor),
-            action: "restore".to_owned(),
-            target: address,
-            detail: format!("{} {time}", if replaced { "replaced by the state at" } else { "from" }),
-            id: rand::random(),
-            ..Default::default()
-        });
-        let size = |report: &v1::RestoreReport| report.resources + report.instances;
-        let mut walk = Walk::new(earlier, Some(shard), root);
-        while let Some(entry) = walk.next_entry().await? {
-            self.report(WRITING, size(&walk.report), size(&count.report));
-            accepted(
-                shard
-                    .restore(v1::RestoreEntry { renews_names: audit.is_some(), audit: audit.take(), ..entry })
-                    .await?,
-            )?;
+        if replaced {
+            audit.detail = format!("replaced by the state at {time}");
         }
-        Ok(v1::RestoreReport { replaced, ..walk.report })
+        let report = self.write(Walk::new(earlier, Some(shard), root), &count.report, audit).await?;
+        Ok(v1::RestoreReport { replaced, ..report })
+    }
+
+    /// Proposes the entries of a walk, and returns what they have restored.
+    async fn write(
+        &self,
+        mut walk: Walk<'_>,
+        expected: &v1::RestoreReport,
+        audit: v1::AuditRecord,
+    ) -> Result<v1::RestoreReport, ResourceError> {
+        let size = |report: &v1::RestoreReport| report.resources + report.instances;
+        let mut audit = Some(audit);
+        let mut before = (0, 0);
+        while let Some(entry) = walk.next_entry().await? {
+            self.report(WRITING, size(&walk.report), size(expected));
+            let entry = v1::RestoreEntry { renews_names: audit.is_some(), audit: audit.take(), ..entry };
+            let report = &mut walk.report;
+            if entry.renumbering.is_some() {
+                let mut step: v1::Renumbering = self.propose(entry).await?;
+                while step.below > Some(0) {
+                    step = self
+                        .propose(v1::RestoreEntry { renumbering: Some(step), ..Default::default() })
+                        .await?;
+                }
+            } else if entry.merged.is_empty() {
+                self.propose::<v1::RestoreReport>(entry).await?;
+            } else {
+                // Clients may have taken the room since the entry was made.
+                let done: v1::RestoreReport = self.propose(entry).await?;
+                (report.instances, report.content_bytes) =
+                    (before.0 + done.instances, before.1 + done.content_bytes);
+                report.above_limits += done.above_limits;
+                report.displaced += done.displaced;
+            }
+            before = (report.instances, report.content_bytes);
+        }
+        Ok(walk.report)
+    }
+
+    /// Applies an entry, and returns the message in its response.
+    async fn propose<M: Message + Default>(&self, entry: v1::RestoreEntry) -> Result<M, ResourceError> {
+        let response = self.shard.restore(entry).await?;
+        match response.body {
+            _ if response.status != StatusCode::Ok => Err(rejected(response)),
+            Body::Raw { bytes, .. } => M::decode(bytes).map_err(failed),
+            _ => Ok(M::default()),
+        }
     }
 
     /// Adds an SCL to the link index, unless another SCL has taken its link.

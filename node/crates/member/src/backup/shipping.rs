@@ -6,7 +6,7 @@ use banyan_backup::{NewRun, SegmentWriter, internal::checkpoint_after};
 use banyan_model::placement::Shard;
 use banyan_program::backoff;
 use banyan_proto::v1::{ShardExtent, ShippingCursor};
-use banyan_raft::{Group, LogPosition, ReadProof};
+use banyan_raft::{Group, LogPosition, ReadProof, internal::failed_command};
 use std::{
     collections::BTreeMap,
     mem,
@@ -31,6 +31,8 @@ struct Observation {
     group: Group,
     /// Set if the replica was the leader, so that no entry after `applied` had been acknowledged.
     led_term: Option<u64>,
+    /// True if the group cannot apply the entry after `applied`, so that it has acknowledged no later one either.
+    is_halted: bool,
     applied: LogPosition,
     extent: Option<ShardExtent>,
 }
@@ -108,6 +110,7 @@ impl Backups {
         is_stable.then(|| Observation {
             group,
             led_term: leadership.ready.then_some(leadership.term),
+            is_halted: false,
             applied,
             extent,
         })
@@ -176,7 +179,7 @@ impl Shipper<'_> {
                         cursor,
                         entries,
                         last,
-                        seen.led_term.is_some() && last == seen.applied,
+                        (seen.led_term.is_some() || seen.is_halted) && last == seen.applied,
                     ));
                 }
                 None if seen.led_term.is_none() => {}
@@ -218,10 +221,16 @@ impl Shipper<'_> {
         let backups = self.backups;
         let all = backups.replicas().into_iter().filter_map(|group| backups.observe(group));
         let (led, mut observed): (Vec<_>, Vec<_>) = all.partition(|seen| seen.led_term.is_some());
+        // Without a leader, a halted group would hold back the restorable time of all others.
+        for seen in observed.iter_mut().filter(|seen| failed_command(&seen.group).is_some()) {
+            let halt = (backups.node.halt)(seen.group.id().0).await;
+            let own = (backups.node.directory.node(), seen.applied.1 + 1);
+            seen.is_halted = halt.is_some_and(|halt| (halt.node, halt.command.index) == own);
+        }
         let groups: Vec<Group> = led.iter().map(|seen| seen.group.clone()).collect();
         let confirmations = backups.node.groups.confirm_reads(&groups, ReadProof::Lease).await;
         let mut state = backups.state.lock();
-        observed.retain(|seen| state.requested.contains(&seen.group.id().0));
+        observed.retain(|seen| seen.is_halted || state.requested.contains(&seen.group.id().0));
         state.requested.clear();
         for (seen, confirmation) in led.into_iter().zip(confirmations) {
             if confirmation.is_ok() && seen.led_term == Some(seen.group.leadership().borrow().term) {

@@ -43,7 +43,7 @@ const CANCEL_AFTER: Duration = Duration::from_secs(10);
 const CONCURRENT_QUERIES_MAX: usize = 16;
 
 /// The replicas of some members, by group. Members that did not respond are absent.
-type Reports = BTreeMap<NodeId, BTreeMap<u64, v1::ReplicaReport>>;
+pub(super) type Reports = BTreeMap<NodeId, BTreeMap<u64, v1::ReplicaReport>>;
 
 /// Returns true if a shard is the source or the target of a merge.
 pub(super) fn is_merging(merges: &[v1::Merge], shard: ShardId) -> bool {
@@ -221,7 +221,7 @@ impl Directory {
     }
 
     /// Queries these members for their replicas.
-    async fn reports_of<N: Neighbours>(
+    pub(super) async fn reports_of<N: Neighbours>(
         &self,
         view: &View,
         neighbours: &N,

@@ -1,6 +1,8 @@
 //! The replica of group 0: applies metadata commands and publishes the resulting state.
 
-use super::{DirectoryError, View, authorities, history::History, leave, merge, mode, records, split};
+use super::{
+    DirectoryError, View, authorities, history::History, leave, merge, mode, records, rejected, split,
+};
 use banyan_model::placement::{NodeId, Shard};
 use banyan_proto::{
     convert::{ConversionError, whole},
@@ -181,13 +183,15 @@ fn apply(
             | Kind::Merge(_)
             | Kind::EndMerge(_)
             | Kind::CancelMerge(_)
-            | Kind::ChangeMode(_),
+            | Kind::ChangeMode(_)
+            | Kind::Reject(_),
         ) => None,
         (Some(state), Kind::PlanSplit(split)) => Some(split::plan(state, &[split], false)),
         (Some(state), Kind::PlanSplits(v1::PlannedSplits { splits })) => {
             Some(split::plan(state, &splits, true))
         }
         (Some(state), Kind::ChangeMode(change)) => Some(mode::change(state, change)),
+        (Some(state), Kind::Reject(command)) => Some(rejected::add(state, command)),
         (Some(state), Kind::Part(plan)) => Some(split::part(state, plan)),
         (Some(state), Kind::PlanMerge(wanted)) => Some(merge::plan(state, &wanted)),
         (Some(state), Kind::Merge(planned)) => Some(merge::merge(state, &planned)),

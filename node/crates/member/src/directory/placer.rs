@@ -18,6 +18,7 @@ use banyan_proto::{
     v1::{self, directory_command::Kind},
 };
 use banyan_raft::Group;
+use banyan_raft::internal::failed_command;
 use banyan_storage::GroupId;
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use std::{
@@ -355,6 +356,9 @@ impl Directory {
             let split::Report { ready, size, writes } =
                 if leads { self.split_report(*group) } else { split::Report::default() };
             *report = v1::ReplicaReport {
+                applied_index: running.applied().map_or(0, |(_, index)| index),
+                failed: failed_command(&running),
+                failure: status.stopped.unwrap_or_default(),
                 group: *group,
                 term: status.term,
                 leads,

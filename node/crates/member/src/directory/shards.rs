@@ -10,7 +10,7 @@ use banyan_proto::{
     release::Feature,
     v1::{self, directory_command::Kind},
 };
-use banyan_raft::Group;
+use banyan_raft::{Group, internal::reject_commands};
 use banyan_storage::GroupId;
 use futures_util::{
     FutureExt, StreamExt, TryStreamExt,
@@ -55,6 +55,7 @@ impl Directory {
             let view = views.borrow_and_update().clone();
             let mut looks_again = false;
             if let Some(view) = view {
+                self.stop_for_rejections(shards, &view, &mut started).await?;
                 let me = self.node();
                 let mut new = Vec::new();
                 let waiting: Vec<&Shard> =
@@ -179,6 +180,7 @@ impl Directory {
         if let ReplicaRecord::Since { members_at, .. } = self.replica_record(shard.id)? {
             self.inner.groups.votes_from(GroupId(id), members_at);
         }
+        reject_commands(&self.inner.groups, GroupId(id), &view.state.rejected);
         if let Some(first) = shard.replicas.first() {
             self.inner.groups.leads_first(GroupId(id), *first);
         }

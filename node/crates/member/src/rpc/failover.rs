@@ -1,7 +1,10 @@
-//! The service behind `banyan ctl promote` and `banyan ctl demote`, and for the checks of the archive.
+//! The service behind `banyan ctl promote`, `demote` and `shard reject-entry`, and for the checks of the archive.
 
-use super::{changes, role::Guard, stopped};
-use crate::backup::{Backups, FailoverError};
+use super::{Remote, changes, role::Guard, stopped};
+use crate::{
+    backup::{Backups, FailoverError},
+    directory::Directory,
+};
 use banyan_client::Client;
 use banyan_proto::v1::{self, failover_server::Failover};
 use std::sync::Arc;
@@ -11,6 +14,8 @@ use tonic::{Request, Response, Status};
 pub(super) struct Service {
     pub(super) backups: Arc<Backups>,
     pub(super) client: Client,
+    pub(super) directory: Directory,
+    pub(super) neighbours: Remote,
     pub(super) guard: Guard,
     pub(super) stopping: watch::Receiver<bool>,
 }
@@ -42,6 +47,21 @@ impl Failover for Service {
                 .await;
         }
         self.until_stopped(async { Ok(self.backups.clone().demote().await?) }).await
+    }
+
+    async fn reject_entry(
+        &self,
+        request: Request<v1::RejectEntryRequest>,
+    ) -> Result<Response<v1::RejectEntryReport>, Status> {
+        self.guard.node(&request)?;
+        let entry = *request.get_ref();
+        let failure =
+            self.directory.reject_entry(&self.neighbours, entry).await.map_err(FailoverError::from)?;
+        if let Some(failure) = failure.as_ref().filter(|_| !entry.dry_run) {
+            let target = format!("shard {}: {failure}", entry.group);
+            changes::record(&self.client, changes::actor_of(&request), ("shard reject-entry", target)).await;
+        }
+        Ok(Response::new(v1::RejectEntryReport { failure: failure.unwrap_or_default() }))
     }
 
     async fn await_read_only(

@@ -67,6 +67,11 @@ impl DeviceSecrets {
         })
     }
 
+    /// Returns true if a secret was sealed for this device, with this cluster's data key.
+    pub(crate) fn can_open(&self, device: &str, sealed: &v1::SealedSecret) -> bool {
+        open_bytes(&self.cipher, device.as_bytes(), &sealed.sealed).is_ok()
+    }
+
     pub(crate) fn open(
         &self,
         device: &str,

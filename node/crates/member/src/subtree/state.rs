@@ -7,7 +7,7 @@ pub(super) mod merge_state;
 pub(super) mod read_cache;
 pub(super) mod rebuild;
 pub(super) mod replica;
-mod restore_entry;
+pub(super) mod restore_entry;
 pub(super) mod split_state;
 pub(super) mod territory;
 pub(super) mod view;

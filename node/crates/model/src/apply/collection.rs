@@ -75,7 +75,7 @@ pub(super) fn collection_changed<V: TreeView>(
     if let Some(mut resource) = writer.tree().resource(&path)? {
         let before = resource.representation.datetime("lastModifiedTime").unwrap_or(at);
         super::writer::set_time(&mut resource.representation, "lastModifiedTime", before.max(at));
-        resource.version += 1;
+        resource.version = writer.journal.next_version(resource.version);
         writer.put_resource(resource)?;
         subscription::notify(writer, &path, ResourceChange::Changed)?;
     }

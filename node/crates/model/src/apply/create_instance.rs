@@ -239,7 +239,7 @@ impl<'a> Target<'a> {
         if state.count == 1 {
             state.oldest = instance.sequence;
         }
-        state.change(writer.at.max(instance.last_modified_time));
+        writer.journal.change(&mut state, writer.at.max(instance.last_modified_time));
         writer.put_instance(container, instance);
         let is_oldest_kept = due_before.is_some_and(|due| due > writer.at) && !limits.exceeded_by(&state);
         if !is_oldest_kept {

@@ -101,7 +101,7 @@ pub(super) fn delete_instance<V: TreeView>(
     retained::after_deletion(writer, container, &instance)?;
     let due_after = instances::due(writer, container, &state, &limits)?;
     instances::reschedule_expiry(writer, container, due_before, due_after);
-    state.change(writer.at);
+    writer.journal.change(&mut state, writer.at);
     writer.put_instances(container, state);
     subscription::notify(writer, &container.child(INSTANCES), ResourceChange::Changed)?;
     if resource.subscriptions > 0 {

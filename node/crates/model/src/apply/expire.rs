@@ -111,7 +111,7 @@ fn expire_one<V: TreeView>(
             let limits = Limits::of(&resource.representation);
             let most = budget.changes_max.saturating_sub(writer.change_count()).max(1);
             if instances::evict_some(writer, &container, &mut state, &limits, most)?.count > 0 {
-                state.change(writer.at);
+                writer.journal.change(&mut state, writer.at);
                 writer.put_instances(&container, state.clone());
                 subscription::notify(writer, path, ResourceChange::Changed)?;
             }

@@ -43,7 +43,10 @@ pub(super) fn append<V: TreeView>(
     }
     // A view adds the sequence number to the stored state tag.
     let next = writer.tree().instances(&flex.path)?.map_or(1, |state| NameEpoch::counter(state.next));
-    instance.set(extra::STATE_TAG, Value::Long(flex.version.wrapping_sub(1 + next).cast_signed()));
+    instance.set(
+        extra::STATE_TAG,
+        Value::Long(NameEpoch::counter(flex.version).wrapping_sub(1 + next).cast_signed()),
+    );
     // The name of a custom attribute needs no escaping.
     let members: Vec<String> =
         generic::named(own).map(|(name, json)| format!(r#""{name}":{json}"#)).collect();

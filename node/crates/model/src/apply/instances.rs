@@ -22,7 +22,7 @@ const OVERDUE_MS: i64 = 60_000;
 /// The limits set by a container's attributes; zero, negative and absent mean no limit
 /// (docs/standard/procedures.md 5.2).
 pub(crate) struct Limits {
-    count: Option<u64>,
+    pub(super) count: Option<u64>,
     pub(super) bytes: Option<u64>,
     age: Option<XsdDuration>,
     /// The lowest sequence that may stay.
@@ -155,7 +155,7 @@ pub(super) fn continue_eviction<V: TreeView>(
             evict_some(writer, container, &mut state, &limits.for_write(writer, due_before), budget)?;
         let due_after = due(writer, container, &state, &limits)?;
         reschedule_expiry(writer, container, due_before, due_after);
-        state.change(writer.at);
+        writer.journal.change(&mut state, writer.at);
         writer.put_instances(container, state);
         if !eviction.is_complete {
             return Ok(());

@@ -1,6 +1,10 @@
 //! The order of a shard's instances, which MQTT subscribers follow (docs/decisions/0090).
 
-use crate::{Path, Timestamp, envelope, record::Instance, restored::NameEpoch};
+use crate::{
+    Path, Timestamp, envelope,
+    record::{Instance, InstancesState},
+    restored::NameEpoch,
+};
 
 /// A shard's counter of orders, and the instances that were stored since the caller last took them.
 #[derive(Debug, Default)]
@@ -15,6 +19,13 @@ pub struct Journal {
     pub names: NameEpoch,
     /// True once the shard's log uses the feature `stepped-deletion`.
     pub(super) deletes_in_steps: bool,
+    /// True once the shard's log uses the feature `merging-restore`.
+    renews_versions: bool,
+}
+
+/// Makes later versions include the name epoch, so that no eTag from before a restore is issued again.
+pub fn renew_versions(journal: &mut Journal) {
+    journal.renews_versions = true;
 }
 
 impl Journal {
@@ -25,7 +36,20 @@ impl Journal {
             instances: self.instances.as_ref().map(|_| Vec::new()),
             names: self.names,
             deletes_in_steps: self.deletes_in_steps,
+            renews_versions: self.renews_versions,
         }
+    }
+
+    /// Returns the version of a resource after a change.
+    pub(super) fn next_version(&self, version: u64) -> u64 {
+        if self.renews_versions { self.names.sequence(version + 1) } else { version + 1 }
+    }
+
+    /// Records a change of a container's instances. lastModifiedTime never decreases, so it is never earlier than an instance,
+    /// even if the newest instance is ahead of the clock.
+    pub(super) fn change(&self, state: &mut InstancesState, at: Timestamp) {
+        state.last_modified_time = state.last_modified_time.max(at);
+        state.version = self.next_version(state.version);
     }
 
     /// Appends a journal from [`Journal::next_part`].

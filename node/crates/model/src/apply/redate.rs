@@ -20,7 +20,7 @@ use crate::{
 use std::ops::ControlFlow;
 
 /// The number of instances, and the size of their contents, at which a step ends.
-const INSTANCES_MAX: usize = 1_000;
+pub(super) const INSTANCES_MAX: usize = 1_000;
 const BYTES_MAX: u64 = 1 << 20;
 
 /// Returns true if a container or its tombstone has a time after `now`.
@@ -84,12 +84,12 @@ pub fn redate<V: TreeView>(transaction: &mut Transaction<'_, V>, container: &Pat
         for name in ["creationTime", "lastModifiedTime"] {
             if resource.representation.datetime(name) > Some(now) {
                 resource.representation.set(name, Value::Datetime(now));
-                resource.version += 1;
+                resource.version = writer.journal.next_version(resource.version);
             }
         }
         writer.put_resource(resource)?;
     }
-    state.version += 1;
+    state.version = writer.journal.next_version(state.version);
     writer.put_instances(container, state);
     Ok(())
 }
@@ -155,7 +155,8 @@ fn redate_tombstone<V: TreeView>(
     Ok(())
 }
 
-fn read<V: TreeView>(
+/// Returns the first `count` instances of a range, or fewer if they are large.
+pub(super) fn read<V: TreeView>(
     view: &V,
     range: &Range,
     reverse: bool,

@@ -3,6 +3,10 @@
 //! Every step leaves a valid tree and can be repeated. A resource follows its parent. A container starts with its newest
 //! instance and is filled from there toward the oldest, so that clients can already append to it.
 
+pub(crate) mod amend;
+pub(crate) mod insert;
+pub(crate) mod renumber;
+
 use super::{
     Effect, announcement, collection, create, dependent,
     instances::{self, Limits},
@@ -119,15 +123,7 @@ fn prepend<V: TreeView>(
         writer.staged.put(progress_key(path), Record::Pointer(oldest.sequence));
     }
     for mut instance in older {
-        if instance_sequence(&instance.id).is_none() {
-            let id_key = Key::instance_id(path, &instance.id);
-            if writer.staged.has(&id_key)? {
-                // A client has used the id while the restore was running.
-                instance.id = crate::record::instance_id(instance.sequence);
-            } else {
-                writer.staged.put(id_key, Record::Pointer(instance.sequence));
-            }
-        }
+        claim_id(writer, path, &mut instance)?;
         state.count += 1;
         state.bytes += instance.content_size;
         state.oldest = instance.sequence;
@@ -136,10 +132,31 @@ fn prepend<V: TreeView>(
     instances::evict(writer, path, &mut state, &limits)?;
     let due_after = instances::due(writer, path, &state, &limits)?;
     instances::reschedule_expiry(writer, path, due_before, due_after);
-    state.change(writer.at);
+    writer.journal.change(&mut state, writer.at);
     writer.put_instances(path, state);
     Ok(())
 }
+
+/// Indexes the id that a client chose for an instance. If another instance has taken the id since, the restored one gets a
+/// generated id.
+fn claim_id<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
+    container: &Path,
+    instance: &mut Instance,
+) -> Result<(), V::Error> {
+    if instance_sequence(&instance.id).is_none() {
+        let key = Key::instance_id(container, &instance.id);
+        if writer.staged.has(&key)? {
+            instance.id = crate::record::instance_id(instance.sequence);
+        } else {
+            writer.staged.put(key, Record::Pointer(instance.sequence));
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod merge_tests;
 
 #[cfg(test)]
 mod tests {

@@ -6,7 +6,10 @@ use crate::{
     key::{Key, Range},
     record::Record,
 };
-use std::{collections::BTreeMap, ops::ControlFlow};
+use std::{
+    collections::{BTreeMap, btree_map::Entry},
+    ops::ControlFlow,
+};
 
 /// The changes of a command so far, on top of the state before it.
 pub(super) struct WriteSet<'a, V> {
@@ -38,9 +41,14 @@ impl<'a, V: TreeView> WriteSet<'a, V> {
         self.changes.insert(key, PendingChange::Put { record, new });
     }
 
-    /// Writes a record under a key that was never used.
+    /// Writes a record under a key that does not exist, or that this command has deleted.
     pub(super) fn put_new(&mut self, key: Key, record: Record) {
-        self.changes.insert(key, PendingChange::Put { record, new: true });
+        let entry = self.changes.entry(key);
+        let new = match &entry {
+            Entry::Vacant(_) => true,
+            Entry::Occupied(known) => matches!(known.get(), PendingChange::Put { new: true, .. }),
+        };
+        entry.insert_entry(PendingChange::Put { record, new });
     }
 
     pub(super) fn delete(&mut self, key: Key) {

@@ -247,7 +247,7 @@ fn enforce_limits<V: TreeView>(
     let due_after = instances::due(writer, path, &state, &limits)?;
     instances::reschedule_expiry(writer, path, due_before, due_after);
     if evicted > 0 {
-        state.change(writer.at);
+        writer.journal.change(&mut state, writer.at);
         writer.put_instances(path, state);
         subscription::notify(writer, &path.child(INSTANCES), ResourceChange::Changed)?;
     }

@@ -219,7 +219,7 @@ impl<'a, V: TreeView> CommandContext<'a, V> {
     /// Updates lastModifiedTime, if the type has it, and the version.
     pub(super) fn touch(&self, resource: &mut Resource) {
         set_time(&mut resource.representation, "lastModifiedTime", self.at);
-        resource.version += 1;
+        resource.version = self.journal.next_version(resource.version);
     }
 
     /// Moves an entry of the expiry index.

@@ -321,43 +321,53 @@ impl Operation {
     /// Returns the slot of the subtree that the operation changes, or `None` if the operation applies to the shard as a
     /// whole.
     pub fn slot(&self) -> Option<Slot> {
-        let path = match self {
-            Operation::Create { path, .. }
-            | Operation::Update { path, .. }
-            | Operation::Patch { path, .. }
-            | Operation::UpdateAttribute { path, .. }
-            | Operation::EditAttribute { path, .. }
-            | Operation::Delete { path, .. }
-            | Operation::EndSubscription { path, .. }
-            | Operation::AnnouncementDone { path, .. }
-            | Operation::Aggregate { path, .. } => path,
-            Operation::CreateInstance { container, .. } | Operation::StoreNotify { container, .. } => {
-                container
-            }
-            Operation::UpdateMembers { group, .. }
-            | Operation::AddMember { group, .. }
-            | Operation::RemoveMembers { group, .. } => group,
-            Operation::Execute(
-                Execution::Command { path, .. } | Execution::Cancel { path } | Execution::Action { path, .. },
-            ) => path,
-            Operation::Enqueue { channel, .. } | Operation::Taken { channel, .. } => channel,
-            Operation::Defer(Deferral { place, .. }) | Operation::Answered { place, .. } => place,
-            Operation::AddDependent(dependent) => &dependent.resource,
-            Operation::EnterLink { link, .. } => return Some(links::place(link).slot()),
+        match self {
+            Operation::EnterLink { link, .. } => Some(links::place(link).slot()),
             Operation::ClaimName { name, .. } | Operation::ReleaseName { name, .. } => {
-                return Some(claim::place(name).slot());
+                Some(claim::place(name).slot())
             }
-            Operation::NamingMembers(operation) => return operation.slot(),
+            Operation::NamingMembers(operation) => operation.slot(),
             Operation::CollectionChanged { .. } | Operation::MembersChanged { .. } => {
-                return Some(SubtreeRoot::SclBase.slot());
+                Some(SubtreeRoot::SclBase.slot())
             }
             // The queue of messages to sclBase's shard belongs to the sending shard itself.
-            Operation::Acknowledge { queue, .. } if queue.root_collection().is_some() => return None,
-            Operation::Acknowledge { queue, .. } => queue,
-            Operation::Expire => return None,
-        };
-        Some(path.slot())
+            Operation::Acknowledge { queue, .. } if queue.root_collection().is_some() => None,
+            operation => operation_target(operation).map(Path::slot),
+        }
     }
+}
+
+/// Returns the resource that an operation changes, if it names one.
+pub(crate) fn operation_target(operation: &Operation) -> Option<&Path> {
+    Some(match operation {
+        Operation::Create { path, .. }
+        | Operation::Update { path, .. }
+        | Operation::Patch { path, .. }
+        | Operation::UpdateAttribute { path, .. }
+        | Operation::EditAttribute { path, .. }
+        | Operation::Delete { path, .. }
+        | Operation::EndSubscription { path, .. }
+        | Operation::AnnouncementDone { path, .. }
+        | Operation::Aggregate { path, .. } => path,
+        Operation::CreateInstance { container, .. } | Operation::StoreNotify { container, .. } => container,
+        Operation::UpdateMembers { group, .. }
+        | Operation::AddMember { group, .. }
+        | Operation::RemoveMembers { group, .. } => group,
+        Operation::Execute(
+            Execution::Command { path, .. } | Execution::Cancel { path } | Execution::Action { path, .. },
+        ) => path,
+        Operation::Enqueue { channel, .. } | Operation::Taken { channel, .. } => channel,
+        Operation::Defer(Deferral { place, .. }) | Operation::Answered { place, .. } => place,
+        Operation::AddDependent(dependent) => &dependent.resource,
+        Operation::Acknowledge { queue, .. } => queue,
+        Operation::NamingMembers(operation) => return operation_target(operation),
+        Operation::EnterLink { .. }
+        | Operation::ClaimName { .. }
+        | Operation::ReleaseName { .. }
+        | Operation::CollectionChanged { .. }
+        | Operation::MembersChanged { .. }
+        | Operation::Expire => return None,
+    })
 }
 
 /// The action that an EXECUTE starts.

@@ -34,6 +34,7 @@ use crate::{
     primitive::Conditions,
     readings::{NewReadings, ReadingsRequest},
     represent,
+    restored::NameEpoch,
     tables::{AttributeDef, Mode},
     tree::Tree,
 };
@@ -171,8 +172,9 @@ impl TargetState {
                     stored.last_modified = Some(state.last_modified_time);
                 }
                 let container = tree.resource(&container)?;
-                stored.updates =
-                    container.as_ref().map_or(0, |container| container.version.saturating_sub(1));
+                stored.updates = container
+                    .as_ref()
+                    .map_or(0, |container| NameEpoch::counter(container.version).saturating_sub(1));
                 stored.representation = container.map(|container| container.representation);
                 stored.parent = stored.representation.as_ref().map(|container| container.resource_type);
             }

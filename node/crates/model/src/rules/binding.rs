@@ -201,7 +201,7 @@ fn stored<'a>(resource: &'a Representation, uri: &str) -> Option<&'a str> {
 }
 
 /// Returns true for this SCL, and for the application or scl at or above an address.
-fn owns_address(scl: &Scl, uri: &str, entity: &str) -> bool {
+pub(crate) fn owns_address(scl: &Scl, uri: &str, entity: &str) -> bool {
     entity == scl.base || scl.local_path(uri).is_some_and(|path| scl.address(&path.subtree_root()) == entity)
 }
 

@@ -80,7 +80,7 @@ pub struct Resource {
     pub representation: Representation,
     /// The normalized requestingEntity that created the resource. Needed for default access rights and subscriptions.
     pub creator: String,
-    /// Incremented with every change; part of the eTag.
+    /// Incremented with every change; part of the eTag. After a restore, the high bits hold the name epoch.
     pub version: u64,
     /// Number of subscriptions directly on this resource.
     pub subscriptions: u32,
@@ -112,13 +112,6 @@ pub struct InstancesState {
 }
 
 impl InstancesState {
-    /// Records a change. lastModifiedTime never decreases, so it is never earlier than an instance, even if the newest
-    /// instance is ahead of the clock.
-    pub(crate) fn change(&mut self, at: Timestamp) {
-        self.last_modified_time = self.last_modified_time.max(at);
-        self.version += 1;
-    }
-
     /// Resets the instance positions and the reading state if the container is empty.
     pub(crate) fn reset_if_empty(&mut self) {
         if self.count == 0 {

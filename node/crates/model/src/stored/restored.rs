@@ -58,8 +58,7 @@ impl ResourceCopy {
 
     /// Returns true if `existing` is this resource, and not one that was created at the same path later.
     pub fn is_of(&self, existing: &Resource) -> bool {
-        let created = |resource: &Resource| resource.representation.datetime("creationTime");
-        created(existing) == created(&self.resource) && existing.creator == self.resource.creator
+        is_same(&self.resource, existing)
     }
 
     /// Returns the records for a log entry. The retained message is separate, because it can also be an instance.
@@ -87,6 +86,12 @@ impl ResourceCopy {
         }
         Some(copy)
     }
+}
+
+/// See [`ResourceCopy::is_of`].
+pub(crate) fn is_same(earlier: &Resource, existing: &Resource) -> bool {
+    let created = |resource: &Resource| resource.representation.datetime("creationTime");
+    created(existing) == created(earlier) && existing.creator == earlier.creator
 }
 
 /// Returns the sequence below which a container's instances are still to be restored; `None` if none are missing.

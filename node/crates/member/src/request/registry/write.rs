@@ -74,6 +74,19 @@ impl RequestRouter {
             if let Some(Operation::Delete(delete)) = &mut operation.kind {
                 delete.records_time = shard.group().uses_later(LaterFeature::SubscriberAccess);
             }
+            if let Some(Operation::Restore(record)) = &operation.kind {
+                if !shard.group().uses_later(LaterFeature::MergingRestore) {
+                    return Err(
+                        ShardError::busy("the shard does not use the feature `merging-restore` yet").into()
+                    );
+                }
+                if let Some(secret) = record.current.as_ref().or(record.next.as_ref())
+                    && !self.device_secrets(deadline).await?.can_open(&operation.name, secret)
+                {
+                    let why = "its secret was encrypted with another data key; add the device again";
+                    operation.kind = Some(Operation::Decided(rejection(why)));
+                }
+            }
         }
         let recorded = shard.recorded(id)?;
         self.seal_secrets(operations, deadline).await?;

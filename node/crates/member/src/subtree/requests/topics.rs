@@ -13,7 +13,7 @@ use banyan_broker::{
     records::{self, Connection},
     search::{self, Merge, Query, Source, Walk},
 };
-use banyan_model::{Entity, Path, Timestamp, envelope, tree::Tree};
+use banyan_model::{Entity, Path, Timestamp, envelope, record::Instance, tree::Tree};
 use banyan_proto::v1;
 use banyan_storage::planted::{self, BrokerBug};
 use std::{ops::ControlFlow, time::Instant};
@@ -134,15 +134,25 @@ impl ShardHandle {
     pub(crate) fn message(&self, wanted: v1::InstanceRef) -> Result<Option<v1::TopicMessage>, ShardError> {
         let container = address::path(&wanted.address);
         let instance = self.read_slots(Slots::only(container.slot()), |view| {
-            match Tree::new(view, &self.inner.scl).instance(&container, wanted.sequence)? {
-                None => match banyan_broker::queue::message(view, &container, wanted.sequence)? {
-                    None => envelope::retained(view, &container, 0),
-                    queued => Ok(queued),
-                },
-                instance => Ok(instance),
+            let tree = Tree::new(view, &self.inner.scl);
+            let is_wanted = |instance: &Instance| envelope::order(instance) == wanted.order;
+            let stored = match tree.instance(&container, wanted.sequence)? {
+                None => banyan_broker::queue::message(view, &container, wanted.sequence)?,
+                instance => instance,
+            };
+            if let Some(found) = stored.filter(is_wanted) {
+                return Ok(Some(found));
             }
+            // A restore may have moved the instance to a higher sequence.
+            let next = tree.instances(&container)?.map_or(0, |state| state.next);
+            let is_before = |instance: &Instance| envelope::order(instance) < wanted.order;
+            let moved = tree.first_instance_not(&container, (wanted.sequence, next), is_before)?;
+            let is_moved = |instance: &Instance| is_wanted(instance) && envelope::is_exact(wanted.order);
+            Ok(tree
+                .instance(&container, moved)?
+                .filter(is_moved)
+                .or(envelope::retained(view, &container, 0)?.filter(is_wanted)))
         })?;
-        let instance = instance.filter(|instance| envelope::order(instance) == wanted.order);
         Ok(instance.map(|instance| search::message(wanted.address, instance, self.now())))
     }
 

@@ -19,7 +19,7 @@ use banyan_model::{
     Command, Operation, Path, RequestId, ResponsePrimitive, Scl, StatusCode, Timestamp,
     apply::{Change, Effect, Journal, Outcome},
     internal::binding::{BoundTarget, apply_bound},
-    internal::deletion,
+    internal::{deletion, merging::renew_versions, operation_target},
     key::Key,
     path::Slot,
     placement::ShardId,
@@ -30,10 +30,11 @@ use banyan_proto::{
     convert::{self, ConversionError, Entry},
     v1,
 };
-use banyan_raft::{Replica, Stop};
+use banyan_raft::{Replica, Stop, internal::catch_panic};
 use banyan_registry::apply::Place;
 use banyan_storage::{
     Batch, GroupState, KeyRange, ReadView,
+    internal::has_planted_panic,
     planted::{self, Bug},
 };
 use bytes::Bytes;
@@ -128,6 +129,11 @@ impl ShardReplica {
                 if planted::has(Bug::DropsDedup) {
                     command.id = RequestId::default();
                 }
+                assert!(
+                    !(has_planted_panic()
+                        && matches!(operation_target(&command.operation), Some(path) if path.name() == Some("poison"))),
+                    "a planted bug"
+                );
                 apply_bound(&*staged, &self.scl, *newest, (&command, &targets), journal).and_then(|outcome| {
                     // The changes are not staged yet, so the records of deleted sessions can still be read.
                     hints.add_deleted_sessions(&*staged, &outcome.effects)?;
@@ -186,6 +192,31 @@ impl ShardReplica {
             staged.put(&key, Record::Reply(reply.clone()), true);
         }
         Ok(reply)
+    }
+
+    /// Describes an entry for the operator, who must decide whether to reject it. The text has no content or secret.
+    fn describe(&self, bytes: &Bytes) -> String {
+        let address = |path: &Path| self.scl.address(path);
+        match ShardEntry::decode(bytes.clone()).map(|(entry, _)| entry) {
+            Ok(ShardEntry::Command(Command { operation, entity, .. }, _)) => {
+                let operation = match operation {
+                    Operation::NamingMembers(inner) => *inner,
+                    operation => operation,
+                };
+                let kind: String =
+                    format!("{operation:?}").chars().take_while(char::is_ascii_alphabetic).collect();
+                let target = operation_target(&operation).map(|path| format!(" at {}", address(path)));
+                format!("the operation {kind}{}, requested by {:?}", target.unwrap_or_default(), entity.0)
+            }
+            Ok(ShardEntry::Broker(entry)) => {
+                let subtree = entry.batch.and_then(|batch| batch.subtree).map(Path::from).unwrap_or_default();
+                format!("MQTT operations at {}", address(&subtree))
+            }
+            Ok(ShardEntry::Registry(_)) => "changes to device records".to_owned(),
+            Ok(ShardEntry::Restore(_)) => "a step of a restore".to_owned(),
+            Ok(ShardEntry::Deletion { path, .. }) => format!("a step of deleting {}", address(&path)),
+            Err(_) => "an unreadable entry".to_owned(),
+        }
     }
 
     /// Reads the clock. A new leader needs it even if no command was applied since a restart or a merge.
@@ -324,15 +355,19 @@ impl Replica for ShardReplica {
         }
         let mut applied = self.applied.lock();
         let view = View::new(&self.state, self.shard, &self.owned_slots, &self.read_cache);
+        let unreadable = |error: ViewError| Stop { reason: with_causes(&error), command: None };
         let Clock { mut newest, order, set_back_from, names } = match applied.clock {
             Some(clock) => clock,
-            None => view.clock().map_err(|error| Stop { reason: with_causes(&error), command: None })?,
+            None => view.clock().map_err(unreadable)?,
         };
         applied.has_commands = !commands.is_empty();
-        if !mem::replace(&mut applied.knows_features, true)
-            && view.deletes_in_steps().map_err(|error| Stop { reason: with_causes(&error), command: None })?
-        {
-            deletion::enable_steps(&mut applied.journal);
+        if !mem::replace(&mut applied.knows_features, true) {
+            if view.deletes_in_steps().map_err(unreadable)? {
+                deletion::enable_steps(&mut applied.journal);
+            }
+            if view.renews_versions().map_err(unreadable)? {
+                renew_versions(&mut applied.journal);
+            }
         }
         self.signals.time().start_from(newest);
         applied.set_back_from = set_back_from;
@@ -344,10 +379,12 @@ impl Replica for ShardReplica {
         let mut slots = Vec::with_capacity(commands.len());
         let mut replies = Vec::with_capacity(commands.len());
         for (at, command) in commands.iter().enumerate() {
-            let reply = self
-                .apply_one(&mut staged, &mut newest, &mut applied, &mut slots, command.clone())
-                .map_err(|reason| Stop::at(at, reason))?;
-            replies.push(reply);
+            let apply =
+                || self.apply_one(&mut staged, &mut newest, &mut applied, &mut slots, command.clone());
+            let reply = catch_panic(apply).flatten();
+            replies.push(
+                reply.map_err(|reason| Stop::at(at, format!("{reason} ({})", self.describe(command))))?,
+            );
         }
         let clock = Clock {
             newest,

@@ -4,17 +4,21 @@
 use super::view::{StagedView, ViewError};
 use crate::subtree::{ShardError, ShardHandle};
 use banyan_model::{
-    Path, RequestId, ResponsePrimitive, Scl, StatusCode, Timestamp,
+    Path, RequestId, ResponsePrimitive, Scl, Timestamp,
     apply::{Journal, Outcome, Transaction},
-    internal::{redate, start_request},
+    internal::{
+        merging::{Renumbering, amend, insert, renumber},
+        redate, start_request,
+    },
     path::Slot,
-    record::{Instance, Record},
+    record::{Instance, Record, Resource},
     restored::{self, ResourceCopy},
 };
 use banyan_proto::{
     convert::{self, ConversionError},
     v1,
 };
+use banyan_registry::apply::raw;
 
 pub(super) struct RestoreEntry {
     pub(super) at: Timestamp,
@@ -24,6 +28,9 @@ pub(super) struct RestoreEntry {
     started_request: Option<(Path, u64, Timestamp)>,
     resources: Vec<ResourceCopy>,
     instances: Vec<(Path, Vec<Instance>, bool)>,
+    amended: Vec<Resource>,
+    merged: Vec<(Path, Vec<Instance>, bool)>,
+    renumbering: Option<(Path, Renumbering)>,
 }
 
 impl RestoreEntry {
@@ -46,7 +53,20 @@ impl RestoreEntry {
             let started = place.map(|place| (Path::from(place), sequence, Timestamp(scheduled_ms)));
             started.ok_or(ConversionError::Missing("place"))
         };
+        let earlier = |bytes| match convert::record_from_bytes(bytes)? {
+            Record::Resource(resource) => Ok(resource),
+            _ => Err(ConversionError::Missing("resource")),
+        };
+        let renumbering = |v1::Renumbering { container, offset, below, reading_ms }| {
+            let step = Renumbering { offset, below, reading: Timestamp(reading_ms) };
+            container
+                .map(|container| (Path::from(container), step))
+                .ok_or(ConversionError::Missing("container"))
+        };
         Ok(RestoreEntry {
+            amended: entry.amended.into_iter().map(earlier).collect::<Result<_, _>>()?,
+            merged: entry.merged.into_iter().map(page).collect::<Result<_, ConversionError>>()?,
+            renumbering: entry.renumbering.map(renumbering).transpose()?,
             sets_time_back: entry.sets_time_back,
             redated_container: entry.redated_container.map(Path::from),
             started_request: entry.started_request.map(started).transpose()?,
@@ -62,7 +82,10 @@ impl RestoreEntry {
         let resource = self.resources.first().map(|copy| &copy.resource.path);
         let corrected =
             self.redated_container.as_ref().or(self.started_request.as_ref().map(|(place, ..)| place));
-        resource.or(corrected).or(self.instances.first().map(|(container, ..)| container)).map(Path::slot)
+        let filled = self.instances.first().or(self.merged.first()).map(|(container, ..)| container);
+        let amended = self.amended.first().map(|resource| &resource.path);
+        let renumbered = self.renumbering.as_ref().map(|(container, _)| container);
+        resource.or(corrected).or(filled).or(amended).or(renumbered).map(Path::slot)
     }
 
     /// Applies the steps up to the first one that is rejected.
@@ -84,6 +107,12 @@ impl RestoreEntry {
             start_request(&mut transaction, place, *sequence, *scheduled)?;
         }
         let response = 'steps: {
+            if let Some((container, step)) = self.renumbering {
+                break 'steps take_renumbering_step(&mut transaction, &container, step)?;
+            }
+            for earlier in &self.amended {
+                amend(&mut transaction, earlier)?;
+            }
             for copy in self.resources {
                 if let Err(rejection) = transaction.restore_resource(copy)? {
                     break 'steps rejection.into();
@@ -94,10 +123,40 @@ impl RestoreEntry {
                     break 'steps rejection.into();
                 }
             }
-            ResponsePrimitive::status(StatusCode::Ok)
+            let mut report = v1::RestoreReport::default();
+            for (container, missing, _) in self.merged {
+                let count = missing.len() as u64;
+                let done = insert(&mut transaction, &container, missing)?;
+                report.instances += done.count;
+                report.content_bytes += done.bytes;
+                report.above_limits += done.above_limits;
+                report.displaced += count - done.count - done.above_limits;
+            }
+            raw(&report)
         };
         transaction.finish(RequestId::default(), response, journal)
     }
+}
+
+/// Moves the next instances with their copies in the MQTT queue. The response is the next step.
+fn take_renumbering_step(
+    transaction: &mut Transaction<'_, StagedView<'_>>,
+    container: &Path,
+    step: Renumbering,
+) -> Result<ResponsePrimitive, ViewError> {
+    let next = match renumber(transaction, container, step)? {
+        Ok(next) => next,
+        Err(rejection) => return Ok(rejection.into()),
+    };
+    let sequences = next.below.unwrap_or(0)..step.below.unwrap_or(u64::MAX);
+    banyan_broker::queue::renumber(transaction, container, sequences, step.offset)?;
+    Ok(raw(&encode_renumbering(container, next)))
+}
+
+/// Returns the form of a step in a log entry.
+pub(crate) fn encode_renumbering(container: &Path, step: Renumbering) -> v1::Renumbering {
+    let Renumbering { offset, below, reading } = step;
+    v1::Renumbering { container: Some(container.into()), offset, below, reading_ms: reading.0 }
 }
 
 impl ShardHandle {

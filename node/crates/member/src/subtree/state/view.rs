@@ -21,6 +21,7 @@ use banyan_model::{
     record::Record,
 };
 use banyan_proto::convert::{self, ConversionError};
+use banyan_proto::release::LaterFeature;
 use banyan_storage::{Batch, Fatal, GroupState, KeyRange, ReadView};
 use bytes::Bytes;
 use std::{
@@ -198,6 +199,11 @@ impl<'a> View<'a> {
     /// Returns true if the shard's log has enabled the feature `stepped-deletion`.
     pub(super) fn deletes_in_steps(&self) -> Result<bool, ViewError> {
         uses_stepped_deletion(self.shard, &self.base)
+    }
+
+    /// Returns true if the shard's log has enabled the feature `merging-restore`.
+    pub(super) fn renews_versions(&self) -> Result<bool, ViewError> {
+        uses(self.shard, &self.base, LaterFeature::MergingRestore)
     }
 
     /// Returns true if a key needs no lookup in `top`, which is this view or a staged view on top of it.
@@ -742,7 +748,10 @@ impl StagedView<'_> {
 
 /// Like [`View::deletes_in_steps`], for a log entry that reads the stored state directly.
 pub(super) fn uses_stepped_deletion(shard: ShardId, state: &ReadView<'_>) -> Result<bool, ViewError> {
-    let feature = banyan_proto::release::LaterFeature::SteppedDeletion;
+    uses(shard, state, LaterFeature::SteppedDeletion)
+}
+
+fn uses(shard: ShardId, state: &ReadView<'_>, feature: LaterFeature) -> Result<bool, ViewError> {
     banyan_raft::internal::uses(banyan_storage::GroupId(shard.0), state, feature)
         .map_err(|error| ViewError::Raft(error.to_string()))
 }

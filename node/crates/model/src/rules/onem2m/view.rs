@@ -24,7 +24,7 @@ pub fn of_resource<V: TreeView>(tree: &Tree<'_, V>, resource: Resource) -> Resul
         // `version` and `state.next` both start at 1.
         // The instances of a flexContainer are its own states, so they do not count again.
         let next = if extra::is_set(&view, generic::HAS_STATE) { 1 } else { NameEpoch::counter(state.next) };
-        let changes = (version + next).saturating_sub(2);
+        let changes = (NameEpoch::counter(version) + next).saturating_sub(2);
         for (name, number) in [("cni", state.count), ("cbs", state.bytes), (extra::STATE_TAG, changes)] {
             view.set(name, Value::Long(i64::try_from(number).unwrap_or(i64::MAX)));
         }

@@ -8,16 +8,19 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio_rustls::TlsConnector;
 
-use crate::reference::Service;
+use super::Service;
 
 /// The tunnel; it closes when this value is dropped.
-pub(super) struct Tunnel {
-    pub(super) address: SocketAddr,
+#[derive(Debug)]
+pub struct Tunnel {
+    /// The local end.
+    pub address: SocketAddr,
     _task: JoinSet<()>,
 }
 
 impl Tunnel {
-    pub(super) async fn open(edge: &Service, port: u16) -> Tunnel {
+    /// Opens a tunnel to a port of an edge.
+    pub async fn open(edge: &Service, port: u16) -> Tunnel {
         let server = SocketAddr::new(edge.host.parse().expect("an IP address"), port);
         let connector = TlsConnector::from(tls::client(&edge.ca(), None).expect("the CA is valid"));
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a free port");
