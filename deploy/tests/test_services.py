@@ -42,6 +42,7 @@ cd /etc/banyan
 # The service exports a value that was stored before it started.
 EXPORT = """
 banyan put meter/power 21
+sed -i 's/--every 1h/--every 1s/' export.env
 {start}
 for wait in {{1..100}}; do
     find /var/lib/banyan-export/lake -name '*.parquet' | grep . && break

@@ -525,7 +525,7 @@ tls:
   edgeSecret: ""
 
 keys:
-  # -- Stores the root keys of M2M nodes, for gateways that bootstrap or connect with pre-shared keys.
+  # -- Stores tokens, the root keys of gateways, and the key that encrypts device secrets.
   enabled: true
   # -- Secret with the key-encryption key as `kek`: 32 bytes in hex or Base64. Empty: a job generates the key once. Keep a copy
   # elsewhere, because backups do not contain it and stored keys cannot be decrypted without it.

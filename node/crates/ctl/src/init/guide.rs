@@ -52,7 +52,7 @@ pub(super) fn text(arguments: &Arguments, machines: &[Machine], profile: &str) -
         banyan ctl{profile} status\n    \
         banyan put{profile} meter/power 21.5\n    \
         banyan get{profile} meter/power\n\n\
-        {gateways}Keep a copy of {kek} in a safe place: it encrypts the gateways' keys.\n",
+        {gateways}Keep a copy of {kek} in a safe place: it encrypts all keys and device secrets, also in backups.\n",
         kek = if others.is_empty() { at("kek") } else { at(&format!("{}/kek", name(first))) },
     )
 }
