@@ -20,6 +20,7 @@ pub mod disk;
 pub mod fake;
 pub mod fault;
 pub mod file_server;
+pub mod influxdb;
 pub mod invariant;
 pub mod lan;
 pub mod metrics;

@@ -169,6 +169,8 @@ pub enum LaterFeature {
     MergingRestore,
     /// Log entries that no replica applies: `reject` in the metadata log, and `rejected` in the metadata.
     RejectedEntries,
+    /// Batches of readings with the media type `text/csv; banyan-names=long`.
+    LongNames,
 }
 
 impl LaterFeature {
@@ -195,6 +197,7 @@ impl LaterFeature {
         LaterFeature::ReadOnly,
         LaterFeature::MergingRestore,
         LaterFeature::RejectedEntries,
+        LaterFeature::LongNames,
     ];
 
     /// Returns the name under which the feature is stored, sent and shown.
@@ -221,6 +224,7 @@ impl LaterFeature {
             LaterFeature::ReadOnly => "read-only",
             LaterFeature::MergingRestore => "merging-restore",
             LaterFeature::RejectedEntries => "rejected-entries",
+            LaterFeature::LongNames => "long-names",
         }
     }
 
@@ -247,7 +251,8 @@ impl LaterFeature {
             | LaterFeature::AccessContext
             | LaterFeature::ReadOnly
             | LaterFeature::MergingRestore
-            | LaterFeature::RejectedEntries => "0.5.0",
+            | LaterFeature::RejectedEntries
+            | LaterFeature::LongNames => "0.5.0",
         }
     }
 

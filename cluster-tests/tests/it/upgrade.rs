@@ -175,3 +175,37 @@ async fn neighbour(cluster: &Cluster, instances: &str) -> (cluster_tests::device
     }
     unreachable!("there is another shard")
 }
+
+#[test]
+#[ignore = "extended: previous-release"]
+fn a_long_name_of_an_influxdb_write_waits_for_its_feature() {
+    let Some(previous) = binaries::released("0.4.0") else { return };
+    beside(Duration::from_secs(180), || async {
+        let mut cluster =
+            Cluster::prepare(binaries::build(), Config { features_after_ms: Some(0), ..Config::single() });
+        cluster.set_binary(0, &previous);
+        cluster.start_all();
+        cluster.wait_ready().await;
+        cluster.set_binary(0, binaries::build());
+        replace(&mut cluster, 0, Release::This).await;
+        let line = format!("docker,labels={} cpu=1 1741946400000000000", "x".repeat(300));
+        let responds = async |status: u16, text: &str| {
+            eventually(WITHIN, async || {
+                let reply = cluster
+                    .device("/m2m")
+                    .request("POST", "/write?db=host", &[], line.as_bytes())
+                    .await
+                    .unwrap();
+                if reply.status == status && reply.text().contains(text) {
+                    Ok(())
+                } else {
+                    Err(format!("{reply:?}"))
+                }
+            })
+            .await;
+        };
+        responds(503, "long-names").await;
+        eventually(WITHIN, async || cluster.ctl(&["feature", "enable", "long-names"], 0).await).await;
+        responds(204, "").await;
+    });
+}

@@ -37,7 +37,6 @@ mod builds;
 mod catch_up;
 mod flat;
 mod fleet;
-mod influxdb;
 mod mqtt;
 mod readings;
 mod slow_subscriber;

@@ -3,6 +3,10 @@
 pub use crate::onem2m::definitions::specializations::unvalidated_definition;
 pub use crate::onem2m::primitive::has_empty_targets;
 pub use crate::readings::footprint::Footprint;
+pub use crate::readings::import::influx_write::{DroppedLines, InfluxWrite, LineGroup};
 pub use crate::readings::origin::{set_origin, split_origin};
-pub use crate::readings::{batch::read_message, shape::OWNTRACKS};
+pub use crate::readings::{
+    batch::read_message,
+    shape::{LONG_NAMES, OWNTRACKS},
+};
 pub use crate::text_encoding::{EncodedText, Evidence};

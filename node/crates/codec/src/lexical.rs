@@ -165,8 +165,11 @@ fn binary(bytes: Vec<u8>) -> Value {
     Value::Binary { content_type: None, bytes: Bytes::from(bytes) }
 }
 
+pub(crate) fn is_nmtoken(text: &str) -> bool {
+    !text.is_empty() && text.chars().all(|c| c == ':' || is_name_char(c))
+}
+
 fn string(field: &FieldDef, text: &str) -> Result<String, Reason> {
-    let is_nmtoken = |text: &str| !text.is_empty() && text.chars().all(|c| c == ':' || is_name_char(c));
     if field.xsd_type == "xs:NMTOKEN" && !is_nmtoken(text) {
         return Err("not a valid xs:NMTOKEN; use only letters, digits, '.', '-', '_' and ':'".into());
     }

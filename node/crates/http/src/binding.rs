@@ -5,6 +5,7 @@ mod fleet;
 mod head;
 mod import;
 mod influx;
+mod influx_lines;
 mod portless;
 mod registered_links;
 mod totals;
@@ -328,6 +329,9 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             ReadingsPart::File(import, original) => {
                 context.prefer_json();
                 HandlerOutcome::Ours(self.import(request, &import, original, head, peer).await.into())
+            }
+            ReadingsPart::Lines(bytes, parameters) => {
+                HandlerOutcome::Ours(self.write_lines(request, (bytes, parameters), head, peer).await.into())
             }
             ReadingsPart::DryRun(upload) => {
                 context.prefer_json();

@@ -1,8 +1,9 @@
 //! Whatever is imported reads back unchanged from the parts that are stored.
 
+use banyan_codec::internal::InfluxWrite;
 use banyan_codec::readings::{
     Arrival, NewBatch,
-    import::{Import, OptionSyntax, Options, senml_json},
+    import::{Import, OptionSyntax, Options, Part, senml_json},
     stored,
 };
 use banyan_model::Timestamp;
@@ -39,6 +40,11 @@ pub fn read(bytes: &[u8]) {
         }
         assert_eq!(readings, import.readings().collect::<Vec<_>>());
         import.unchanged(media_type, content, NOW);
+    }
+    let tag = (choice & 1 == 1).then_some("t");
+    for group in InfluxWrite::read(content, tag, &options, NOW).into_iter().flat_map(|write| write.groups) {
+        let count = |part: Part| stored(Some(&part.batch.media_type), &part.bytes, NOW, part.batch.span).len();
+        assert_eq!(group.import.parts().map(count).sum::<usize>(), group.import.count());
     }
     if let Ok(json) = senml_json(content) {
         let _ = NewBatch::read(Some("application/senml+json"), json.as_bytes(), Arrival { at: NOW, time: None, zone: None });

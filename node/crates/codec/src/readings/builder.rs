@@ -10,6 +10,9 @@ pub const READINGS_MAX: usize = 10_000;
 /// Maximum length of a name or unit, in bytes.
 pub(super) const NAME_MAX: usize = 256;
 
+/// Maximum length of the name of an InfluxDB series, which includes its tags.
+pub(super) const LONG_NAME_MAX: usize = 4_096;
+
 /// How far a device clock may be ahead of the server clock, in milliseconds.
 pub(super) const AHEAD_MAX: i64 = 86_400_000;
 
@@ -45,6 +48,8 @@ pub(super) struct Builder {
     pub(super) arrival: Option<Arrival>,
     /// True if the units of binary values start with [`BINARY`].
     pub(super) marks_binary: bool,
+    /// Maximum length of a name that a table repeats in each row.
+    pub(super) row_name_max: usize,
 }
 
 /// Reason to stop parsing.
@@ -84,6 +89,7 @@ impl Builder {
             accepts_future: false,
             arrival,
             marks_binary: false,
+            row_name_max: NAME_MAX,
         }
     }
 
@@ -132,9 +138,19 @@ impl Builder {
         place: &ErrorLocation<'_>,
         parts: [&str; 2],
     ) -> Result<Option<Arc<str>>, Refusal> {
+        self.name_up_to(NAME_MAX, place, parts)
+    }
+
+    /// Like [`Builder::name`], with another limit.
+    pub(super) fn name_up_to(
+        &mut self,
+        length_max: usize,
+        place: &ErrorLocation<'_>,
+        parts: [&str; 2],
+    ) -> Result<Option<Arc<str>>, Refusal> {
         // Check before concatenating, because one long prefix can be shared by thousands of names.
-        if parts[0].len() + parts[1].len() > NAME_MAX {
-            return Err(place.reject(format_args!("name or unit is longer than {NAME_MAX} bytes")));
+        if parts[0].len() + parts[1].len() > length_max {
+            return Err(place.reject(format_args!("name or unit is longer than {length_max} bytes")));
         }
         let joined: Cow<'_, str> = match parts {
             [text, ""] | ["", text] => text.into(),

@@ -11,6 +11,7 @@ mod annotated;
 mod cbor;
 mod encoding;
 mod grid;
+pub(crate) mod influx_write;
 mod layout;
 mod line_protocol;
 mod numbers;
@@ -30,8 +31,10 @@ pub use cbor::senml_json;
 pub use options::{OptionSyntax, Options};
 
 use super::{
-    Arrival, Format, NewBatch, READINGS_MAX, Reading, TimeZone, Value, Writer, place::ErrorLocation,
-    shape::Shape, stored,
+    Arrival, Format, NewBatch, READINGS_MAX, Reading, TimeZone, Value, Writer,
+    place::ErrorLocation,
+    shape::{LONG_NAMES, Shape},
+    stored,
 };
 use banyan_model::{Refusal, Timestamp, readings::MeasuredSpan};
 use points::Points;
@@ -128,7 +131,7 @@ impl Import {
         import.map_err(shortened)
     }
 
-    /// Imports the body of an InfluxDB write request.
+    /// Imports line protocol, all of whose lines must be valid.
     ///
     /// # Errors
     /// The body is not line protocol.
@@ -197,8 +200,14 @@ impl Import {
 
     /// Returns the readings as batches. The same file always gives the same batches, so a repeated import stores nothing.
     pub fn parts(&self) -> impl Iterator<Item = Part> {
+        self.parts_of(false).chain(self.parts_of(true))
+    }
+
+    /// Long names have batches of their own, which release 0.4.0 cannot read.
+    fn parts_of(&self, has_long_names: bool) -> impl Iterator<Item = Part> {
+        let media_type = if has_long_names { LONG_NAMES } else { CSV };
         // Readings with the same name and time stay together, because a later batch would replace them.
-        let mut groups = self.points.groups().peekable();
+        let mut groups = self.points.groups(has_long_names).peekable();
         iter::from_fn(move || {
             let mut readings: Vec<Reading> = groups.next()?;
             let mut bytes = size(&readings);
@@ -210,7 +219,8 @@ impl Import {
             }
             let span = MeasuredSpan { first: readings.first()?.time, last: readings.last()?.time };
             let mut writer = Writer::new(Format::Csv, false);
-            let batch = NewBatch { media_type: CSV.to_owned(), count: readings.len(), span: Some(span) };
+            let batch =
+                NewBatch { media_type: media_type.to_owned(), count: readings.len(), span: Some(span) };
             Some(Part { bytes: [writer.begin(), writer.readings(&readings)].concat(), batch })
         })
     }

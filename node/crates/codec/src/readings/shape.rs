@@ -2,7 +2,7 @@
 
 use super::{
     Value,
-    builder::{Builder, StopReason},
+    builder::{Builder, LONG_NAME_MAX, StopReason},
     json,
     members::{JsonDialect, Members},
     number::{CommaMeaning, NumberText},
@@ -20,6 +20,8 @@ const JSON: &str = "application/json";
 pub const OWNTRACKS: &str = "application/json; banyan-time=tst";
 const JSON_LINES: &str = "application/x-ndjson";
 const CSV: &str = "text/csv";
+/// The media type of a batch with long names. Other CSV with such names has never had readings.
+pub const LONG_NAMES: &str = "text/csv; banyan-names=long";
 const TEXT: &str = "text/plain";
 const OCTET_STREAM: &str = "application/octet-stream";
 
@@ -63,7 +65,12 @@ pub(super) fn read(media_type: Option<&str>, bytes: &[u8], builder: &mut Builder
         Shape::Json => json(text, JsonDialect::Any, builder).map(|()| JSON),
         Shape::SenMl => json(text, JsonDialect::SenMl, builder).map(|()| JSON),
         Shape::JsonLines => json_lines(text, builder).map(|()| JSON_LINES),
-        Shape::Csv => table::read(text, builder).map(|()| CSV),
+        Shape::Csv => {
+            if media_type.is_some_and(|declared| declared.starts_with(LONG_NAMES)) {
+                builder.row_name_max = LONG_NAME_MAX;
+            }
+            table::read(text, builder).map(|()| CSV)
+        }
         _ => any(text, shape, builder),
     };
     match form {

@@ -191,7 +191,9 @@ fn add_row(
             Some(Column::Time(is_utc)) => {
                 time = time_of(cell, *is_utc).map_err(|reason| place.reject(reason))?
             }
-            Some(Column::Name) => name = builder.name(&place, [label(cell, is_excel), ""])?,
+            Some(Column::Name) => {
+                name = builder.name_up_to(builder.row_name_max, &place, [label(cell, is_excel), ""])?
+            }
             Some(Column::Unit) => unit = builder.name(&place, [label(cell, is_excel), ""])?,
             Some(Column::Value | Column::Quantity(_)) => {}
             Some(Column::Empty) | None if cell.trim().is_empty() => {}

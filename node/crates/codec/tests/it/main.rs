@@ -7,6 +7,7 @@ mod every_type;
 mod golden;
 mod hostile;
 mod import;
+mod influx_write;
 mod listing;
 mod openapi;
 mod reading;

@@ -1,6 +1,6 @@
 //! Stores an imported file as one or more batches, and writes the receipts that say how uploads were read.
 
-use super::{Binding, influx::InfluxWrite};
+use super::{Binding, influx::InfluxRequest};
 use crate::{
     Handler,
     handler::{Lines, Selection},
@@ -21,7 +21,7 @@ use http::request::Parts;
 use serde_json::{Value, json};
 
 /// Memory that a parsed reading takes from the budget for request bodies, in bytes.
-const READING_BYTES: usize = 80;
+pub(super) const READING_BYTES: usize = 80;
 /// Number of stored readings, beyond twice those of the file, that are read to count the replaced ones.
 const COMPARED_SPARE: usize = 10_000;
 /// Maximum number of series that a receipt lists.
@@ -43,7 +43,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             self.refused.bodies.inc();
             return crate::memory::exhausted();
         }
-        let is_influx = head.extensions.get::<InfluxWrite>().is_some();
+        let is_influx = head.extensions.get::<InfluxRequest>().is_some();
         let mut receipt = file_receipt(import, original.is_none());
         if let Some((batch, bytes)) = original.as_ref().filter(|_| request.correlation.is_none()) {
             // Most files continue their series. They replace nothing, so there is nothing to count.
@@ -138,7 +138,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
     }
 
     /// Responds with a receipt if the requester may store readings, without storing any.
-    async fn if_authorized(
+    pub(super) async fn if_authorized(
         &self,
         request: RequestPrimitive,
         receipt: Value,

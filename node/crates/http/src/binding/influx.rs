@@ -19,7 +19,10 @@ use http::{HeaderValue, Request, header, request::Parts};
 use serde_json::json;
 
 const WRITE_PATHS: [&str; 2] = ["/write", "/api/v2/write"];
-const PING_PATH: &str = "/ping";
+/// The paths at which clients check the server, with the `status` in the response, if it has a body.
+const CHECKS: [(&str, Option<&str>); 3] =
+    [("/ping", None), ("/health", Some("pass")), ("/ready", Some("ready"))];
+const VERSION: &str = concat!("banyan-", env!("CARGO_PKG_VERSION"));
 /// The container of a database whose name has only an application.
 const CONTAINER_DEFAULT: &str = "metrics";
 /// The user name with which a client of version 1 sends a token as its password.
@@ -27,22 +30,31 @@ const TOKEN_USER: &str = "token";
 
 /// Marks a request whose body is line protocol, and whose container is created if it is missing.
 #[derive(Clone, Copy)]
-pub(super) struct InfluxWrite;
+pub(super) struct InfluxRequest;
 
 impl<H: Handler, I: Identity> Binding<H, I> {
     /// Returns true for a request to the InfluxDB API. The resource tree takes precedence.
     pub fn is_influx_request<B>(&self, request: &Request<B>) -> bool {
         let path = request.uri().path();
-        let is_known =
-            if request.method().is_safe() { path == PING_PATH } else { WRITE_PATHS.contains(&path) };
+        let is_known = if request.method().is_safe() {
+            CHECKS.iter().any(|(known, _)| *known == path)
+        } else {
+            WRITE_PATHS.contains(&path)
+        };
         is_known && self.config.scl.below_base(path).is_none()
     }
 
     /// Handles a request for which [`Binding::is_influx_request`] is true.
     pub async fn respond_as_influx(&self, request: Request<RequestBody>, peer: &Peer) -> Response {
         let (mut head, body) = request.into_parts();
-        if head.uri.path() == PING_PATH {
-            return response(&ResponsePrimitive::status(StatusCode::Ok));
+        if let Some((_, status)) = CHECKS.iter().find(|(path, _)| *path == head.uri.path()) {
+            let mut response = response(&ResponsePrimitive::status(StatusCode::Ok));
+            if let Some(status) = status {
+                let check = json!({ "name": "banyan", "status": status, "version": VERSION });
+                *response.status_mut() = http::StatusCode::OK;
+                *response.body_mut() = Bytes::from(format!("{check}\n")).into();
+            }
+            return response;
         }
         if let Err(refusal) = self.translate(&mut head) {
             return response(&refusal.into());
@@ -73,13 +85,14 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         if names.len() == 1 {
             names.push(CONTAINER_DEFAULT.to_owned());
         }
-        let target = format!(
+        let mut target = format!(
             "{}/applications/{}/containers/{}/readings?precision={}",
             self.config.scl.base,
             names[0],
             names[1..].join("/subcontainers/"),
             percent::encode(parameter("precision").unwrap_or("ns")),
         );
+        target.extend(parameter("ahead").map(|ahead| format!("&ahead={}", percent::encode(ahead))));
         let mut uri = head.uri.clone().into_parts();
         uri.path_and_query = Some(target.parse().map_err(|_| invalid())?);
 
@@ -107,7 +120,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             head.headers.insert(header::FROM, HeaderValue::try_from(&names[0]).map_err(|_| invalid())?);
         }
         head.uri = http::Uri::from_parts(uri).map_err(|_| invalid())?;
-        head.extensions.insert(InfluxWrite);
+        head.extensions.insert(InfluxRequest);
         Ok(())
     }
 
@@ -157,6 +170,8 @@ fn response(outcome: &ResponsePrimitive) -> Response {
     let status = match http_status(outcome.status) {
         status if status.is_success() => http::StatusCode::NO_CONTENT,
         http::StatusCode::PAYMENT_REQUIRED => http::StatusCode::UNAUTHORIZED,
+        // Clients discard their batch after any other 4xx status than 429.
+        http::StatusCode::REQUEST_TIMEOUT => http::StatusCode::SERVICE_UNAVAILABLE,
         status => status,
     };
     let code = match status.as_u16() {
@@ -174,12 +189,19 @@ fn response(outcome: &ResponsePrimitive) -> Response {
     *response.status_mut() = status;
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    headers.insert(
-        "x-influxdb-version",
-        HeaderValue::from_static(concat!("banyan-", env!("CARGO_PKG_VERSION"))),
-    );
+    headers.insert("x-influxdb-version", HeaderValue::from_static(VERSION));
     if let Some(delay_ms) = outcome.retry_after_ms {
         headers.insert(header::RETRY_AFTER, delay_ms.div_ceil(1_000).into());
     }
     response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_timeout_has_a_status_after_which_clients_retry() {
+        assert_eq!(response(&ResponsePrimitive::status(StatusCode::RequestTimeout)).status(), 503);
+    }
 }

@@ -2,7 +2,7 @@
 
 use super::{
     Binding,
-    influx::InfluxWrite,
+    influx::InfluxRequest,
     refused,
     without_body::{RemoteRequest, RequestWithoutBody, group_request},
 };
@@ -54,6 +54,8 @@ pub(super) enum ReadingsPart {
     New(Option<NewBatch>),
     /// A file that the client sends, with its original bytes if they are one valid batch.
     File(Box<Import>, Option<(NewBatch, Bytes)>),
+    /// The decompressed body of an InfluxDB write.
+    Lines(Bytes, Box<Parameters>),
     /// An upload that is only validated.
     DryRun(Upload),
     /// A DELETE of readings.
@@ -77,7 +79,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
                         let (request, part) =
                             with_upload(head, primitive, &body.bytes, self.config.limits.bytes_max);
                         // The container of an InfluxDB write need not exist, so the tree would hide this error behind a 404.
-                        if let (Body::Malformed(refusal), Some(InfluxWrite)) =
+                        if let (Body::Malformed(refusal), Some(InfluxRequest)) =
                             (&request.body, head.extensions.get())
                         {
                             return Err(refused(refusal.clone()));
@@ -182,13 +184,8 @@ fn with_upload(
         request.target = request.target.child(READINGS);
     }
     request.readings = Some(ReadingsRequest::Store { span: None, once: true, is_retained: false });
-    let part = match upload(head, bytes, bytes_max, is_container) {
-        Ok((upload, true)) => ReadingsPart::DryRun(upload),
-        Ok((Upload::File(import, original), false)) => ReadingsPart::File(import, original),
-        Ok((Upload::Batch(batch, bytes), false)) => {
-            readings::set_batch(&mut request, &batch, &bytes);
-            ReadingsPart::New(Some(batch))
-        }
+    let part = match upload(head, &mut request, bytes, bytes_max, is_container) {
+        Ok(part) => part,
         Err(refusal) => {
             request.body = Body::Malformed(refusal);
             ReadingsPart::New(None)
@@ -197,13 +194,14 @@ fn with_upload(
     (request, part)
 }
 
-/// Validates a body with readings, and returns it with true for a dry run. A container itself also takes opaque content.
+/// Validates a body with readings, and adds a single batch to the request. A container itself also takes opaque content.
 fn upload(
     head: &Parts,
+    request: &mut RequestPrimitive,
     bytes: &Bytes,
     bytes_max: usize,
     is_container: bool,
-) -> Result<(Upload, bool), Refusal> {
+) -> Result<ReadingsPart, Refusal> {
     let bytes = gzip::decode(&head.headers, bytes, bytes_max)?;
     let query = target::without_target_id(head.uri.query().unwrap_or_default());
     let mut parameters = Parameters::read(&query, readings::now())?;
@@ -211,12 +209,19 @@ fn upload(
         parameters.set_accepted(accepted);
     }
     parameters.options.allows_opaque = is_container;
-    if head.extensions.get::<InfluxWrite>().is_some() {
-        return Ok((Upload::read_line_protocol(&bytes, &parameters)?, false));
+    if head.extensions.get::<InfluxRequest>().is_some() {
+        return Ok(ReadingsPart::Lines(bytes, Box::new(parameters)));
     }
     intake::check_readings(&head.headers, &bytes)?;
     let media_type = head.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
-    Ok((Upload::read(media_type, &bytes, &parameters)?, parameters.is_dry_run))
+    Ok(match Upload::read(media_type, &bytes, &parameters)? {
+        upload if parameters.is_dry_run => ReadingsPart::DryRun(upload),
+        Upload::File(import, original) => ReadingsPart::File(import, original),
+        Upload::Batch(batch, bytes) => {
+            readings::set_batch(request, &batch, &bytes);
+            ReadingsPart::New(Some(batch))
+        }
+    })
 }
 
 /// Decides whether a request for another SCL is forwarded immediately, or stored here because its response may come

@@ -25,7 +25,7 @@ pub(crate) struct Parameters {
     pub(crate) options: Options,
     /// True to report what the body contains without storing it.
     pub(crate) is_dry_run: bool,
-    now: Timestamp,
+    pub(crate) now: Timestamp,
     /// The time at which another SCL accepted the request, if it stands in for the parameter `time`.
     accepted: Option<Timestamp>,
 }
@@ -112,11 +112,5 @@ impl Upload {
         };
         let read = |arrival| NewBatch::read_ahead(media_type, bytes, arrival, options.ahead_ms());
         Ok(Upload::Batch(read_accepted(arrival, *accepted, read)?, bytes.clone()))
-    }
-
-    /// Validates the body of an InfluxDB write request.
-    pub(crate) fn read_line_protocol(bytes: &Bytes, parameters: &Parameters) -> Result<Upload, Refusal> {
-        let import = Import::read_line_protocol(bytes, &parameters.options, parameters.now)?;
-        Ok(Upload::File(Box::new(import), None))
     }
 }

@@ -10,13 +10,13 @@ use banyan_net::percent;
 use cluster_tests::binaries;
 use cluster_tests::cluster::{Cluster, Config};
 use cluster_tests::device::Device;
+use cluster_tests::influxdb::InfluxDb;
 use cluster_tests::process::cpu_time;
 use futures_util::future::try_join_all;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::{START_MS, text};
-use crate::compare::influxdb::InfluxDb;
 use crate::disk::allocated;
 
 const CONNECTIONS: usize = 16;

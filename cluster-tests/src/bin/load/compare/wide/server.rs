@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 use banyan_testkit::wait::eventually;
 use cluster_tests::binaries::Binaries;
 use cluster_tests::cluster::{Cluster, Config};
+use cluster_tests::influxdb::InfluxDb;
 use cluster_tests::metrics::Metrics;
 use cluster_tests::reference::{self, Installation, Service};
 use cluster_tests::wide::{Fallible, Fleet, Protocol};
 
 use super::Variant;
-use crate::compare::influxdb::InfluxDb;
 use crate::disk::allocated;
 
 const JOINED_WITHIN: Duration = Duration::from_secs(60);

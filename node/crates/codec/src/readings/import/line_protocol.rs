@@ -1,16 +1,24 @@
 //! Imports InfluxDB line protocol: `measurement,tag=value field=1,other="text" 1767607200000000000`.
 
-use super::{Context, numbers, points::Repeats, quoted, timeline};
+use super::{Context, Options, numbers, points::Repeats, quoted, timeline};
 use crate::readings::{Value, place::ErrorLocation, time};
 use banyan_model::{Refusal, Timestamp};
 
 /// One line, without its escapes.
-struct Line<'t> {
-    measurement: String,
-    tags: Vec<(String, String)>,
+pub(super) struct Line<'t> {
+    pub(super) measurement: String,
+    pub(super) tags: Vec<(String, String)>,
     /// An empty string has no value.
-    fields: Vec<(String, Option<Value>)>,
+    pub(super) fields: Vec<(String, Option<Value>)>,
     time: &'t str,
+}
+
+/// The lines of a text, without its comments.
+pub(super) struct Lines<'t> {
+    /// The text from the start of the line `number`.
+    counted: &'t str,
+    number: u64,
+    rest: &'t str,
 }
 
 /// Returns the name of a series, such as `climate.temperature{room=hall,site=north}`.
@@ -41,38 +49,80 @@ pub(super) fn is_line_protocol(text: &str) -> bool {
 pub(super) fn read(text: &str, context: &mut Context<'_>) -> Result<(), Refusal> {
     context.understood("format", "InfluxDB line protocol");
     context.points.repeats = Repeats::Replace;
-    let options = context.options;
-    let mut number = 1;
-    let mut counted = text;
-    let mut rest = skip_comments(text);
-    while !rest.is_empty() {
-        number += counted[..counted.len() - rest.len()].matches('\n').count() as u64;
-        counted = rest;
+    for (number, _, line) in Lines::new(text) {
         let place = ErrorLocation::Line(number);
-        let line = parse(&mut rest).map_err(|reason| place.reject(reason))?;
-        let time = match line.time {
-            "" => options.time.unwrap_or(context.now),
-            text => timestamp(text, options.precision)
-                .ok_or(timeline::Problem::Invalid)
-                .and_then(|time| timeline::check(time, context))
-                .map_err(|problem| match problem {
-                    timeline::Problem::Future => place.reject(problem.explain(text, options)),
-                    _ => place.reject(format_args!(
-                        "invalid timestamp {}; check its unit, as in {}",
-                        quoted(text),
-                        options.spelled("precision", "s")
-                    )),
-                })?,
-        };
-        for (field, value) in line.fields {
+        let mut line = line.map_err(|reason| place.reject(reason))?;
+        let time = line.time(context.options, context.now).map_err(|reason| place.reject(reason))?;
+        for (field, value) in std::mem::take(&mut line.fields) {
             let Some(value) = value else { continue };
-            let tags = line.tags.iter().map(|(key, value)| (key.as_str(), value.as_str()));
-            let series = context.points.series_id(&series_name(&line.measurement, &field, tags), &field)?;
+            let series =
+                context.points.series_id(&series_name(&line.measurement, &field, line.tags()), &field)?;
             context.points.add(number, time, series, value, Default::default())?;
         }
-        rest = skip_comments(rest);
     }
     Ok(())
+}
+
+impl Line<'_> {
+    pub(super) fn tags(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.tags.iter().map(|(key, value)| (key.as_str(), value.as_str()))
+    }
+
+    pub(super) fn time(&self, options: &Options, now: Timestamp) -> Result<Timestamp, String> {
+        if self.time.is_empty() {
+            return Ok(options.time.unwrap_or(now));
+        }
+        let time = timestamp(self.time, options.precision).ok_or(timeline::Problem::Invalid);
+        time.and_then(|time| timeline::check_at(time, options, now)).map_err(|problem| match problem {
+            timeline::Problem::Future => problem.explain(self.time, options),
+            _ => format!(
+                "invalid timestamp {}; check its unit, as in {}, and the sender's clock",
+                quoted(self.time),
+                options.spelled("precision", "s")
+            ),
+        })
+    }
+}
+
+impl<'t> Lines<'t> {
+    pub(super) fn new(text: &'t str) -> Lines<'t> {
+        Lines { counted: text, number: 1, rest: text }
+    }
+}
+
+impl<'t> Iterator for Lines<'t> {
+    /// The number of a line, its text, and its content or why it is invalid.
+    type Item = (u64, &'t str, Result<Line<'t>, String>);
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let start = Some(skip_comments(self.rest)).filter(|rest| !rest.is_empty())?;
+        self.number += self.counted[..self.counted.len() - start.len()].matches('\n').count() as u64;
+        (self.counted, self.rest) = (start, start);
+        let line = parse(&mut self.rest);
+        if line.is_err() {
+            self.rest = &start[invalid_length(start)..];
+        }
+        Some((self.number, &start[..start.len() - self.rest.len()], line))
+    }
+}
+
+/// Returns the length of an invalid line. Its strings may have line breaks, and their text must not be taken for further lines.
+fn invalid_length(text: &str) -> usize {
+    let bytes = text.as_bytes();
+    let (mut is_in_fields, mut is_in_string) = (false, false);
+    let mut at = 0;
+    while let Some(byte) = bytes.get(at) {
+        match byte {
+            b'\\' if bytes.get(at + 1) != Some(&b'\n') => at += 1,
+            b' ' => is_in_fields = true,
+            b'"' => is_in_string = !is_in_string && is_in_fields && bytes[at - 1] == b'=',
+            b'\n' if !is_in_string => return at,
+            _ => {}
+        }
+        at += 1;
+    }
+    // A string that is never closed does not take the remaining lines with it.
+    text.find('\n').filter(|_| is_in_string).unwrap_or(text.len())
 }
 
 /// Converts a timestamp. Without a precision, its unit follows from its size.

@@ -19,6 +19,8 @@ pub(super) struct Points {
     /// What a position in the file counts: lines or records.
     pub(super) position_name: &'static str,
     pub(super) repeats: Repeats,
+    /// Maximum length of a name, in bytes.
+    pub(super) name_max: usize,
 }
 
 /// How readings with the same name and time are treated.
@@ -70,6 +72,7 @@ impl Points {
             count_max: count_max.min(u32::MAX as usize / 2),
             position_name: "line",
             repeats: Repeats::Check,
+            name_max: NAME_MAX,
         }
     }
 
@@ -79,7 +82,7 @@ impl Points {
 
     /// Returns the series with this name, whose values come from `column`.
     pub(super) fn series_id(&mut self, name: &str, column: &str) -> Result<SeriesId, Refusal> {
-        let name = checked(name)?;
+        let name = checked(name, self.name_max)?;
         if let Some(id) = self.numbers.get(name) {
             return Ok(*id);
         }
@@ -91,8 +94,13 @@ impl Points {
         Ok(id)
     }
 
+    /// Returns the column of the series with this name, if there is one.
+    pub(super) fn column_of(&self, name: &str) -> Option<&str> {
+        self.numbers.get(name.trim()).map(|id| &*self.series[id.0 as usize].column)
+    }
+
     pub(super) fn unit_id(&mut self, unit: &str) -> Result<UnitId, Refusal> {
-        let unit = checked(unit)?;
+        let unit = checked(unit, NAME_MAX)?;
         if unit.is_empty() {
             return Ok(UnitId::default());
         }
@@ -223,9 +231,14 @@ impl Points {
         self.points.iter().map(|point| self.reading(point))
     }
 
-    /// Returns the readings in groups with the same name and time.
-    pub(super) fn groups(&self) -> impl Iterator<Item = Vec<Reading>> {
-        self.chunks().map(|chunk| chunk.iter().map(|point| self.reading(point)).collect())
+    /// Returns the readings with long names, or the others, in groups with the same name and time.
+    pub(super) fn groups(&self, are_long: bool) -> impl Iterator<Item = Vec<Reading>> {
+        let is_long = |point: &Point| {
+            self.series[point.series.0 as usize].name.as_ref().is_some_and(|name| name.len() > NAME_MAX)
+        };
+        self.chunks()
+            .filter(move |chunk| is_long(&chunk[0]) == are_long)
+            .map(|chunk| chunk.iter().map(|point| self.reading(point)).collect())
     }
 
     pub(super) fn replaces(&self, stored: &Reading) -> bool {
@@ -256,10 +269,10 @@ impl Point {
     }
 }
 
-fn checked(name: &str) -> Result<&str, Refusal> {
+fn checked(name: &str, length_max: usize) -> Result<&str, Refusal> {
     let name = name.trim();
-    if name.len() > NAME_MAX {
-        let reason = format!("the name or unit {} is longer than {NAME_MAX} bytes", quoted(name));
+    if name.len() > length_max {
+        let reason = format!("the name or unit {} is longer than {length_max} bytes", quoted(name));
         return Err(ErrorLocation::Top.reject(reason));
     }
     Ok(name)

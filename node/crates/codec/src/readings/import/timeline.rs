@@ -196,8 +196,13 @@ pub(super) fn resolve(
 
 /// Rejects a time that a stored reading cannot have.
 pub(super) fn check(time: Timestamp, context: &Context<'_>) -> Result<Timestamp, Problem> {
+    check_at(time, context.options, context.now)
+}
+
+/// Like [`check`], without an import.
+pub(super) fn check_at(time: Timestamp, options: &Options, now: Timestamp) -> Result<Timestamp, Problem> {
     match time {
-        _ if time.0 > context.now.0.saturating_add(context.options.ahead_ms()) => Err(Problem::Future),
+        _ if time.0 > now.0.saturating_add(options.ahead_ms()) => Err(Problem::Future),
         _ if time < Timestamp::FIRST => Err(Problem::Invalid),
         _ if is_unset(time) => Err(Problem::Unset),
         _ => Ok(time),

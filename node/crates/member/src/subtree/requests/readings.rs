@@ -7,10 +7,10 @@ use crate::subtree::{
     handle::Inner,
     state::view::{View, ViewError},
 };
-use banyan_codec::internal::{read_message, set_origin, split_origin};
+use banyan_codec::internal::{LONG_NAMES, read_message, set_origin, split_origin};
 use banyan_codec::readings::{Arrival, Deletion, FORECAST_MAX_MS, Reading, stored};
 use banyan_model::{
-    Command, Content, Method, Operation, Refusal, Representation, RequestPrimitive, ResponsePrimitive,
+    Body, Command, Content, Method, Operation, Refusal, Representation, RequestPrimitive, ResponsePrimitive,
     StatusCode, Timestamp, Value, envelope, forwarded,
     internal::mark_readings_type,
     query,
@@ -109,16 +109,35 @@ pub(super) fn as_create(shard: &Inner, request: &mut RequestPrimitive) -> Result
     if request.method != Method::Delete || !is_store || request.target.name() != Some(READINGS) {
         return Ok(());
     }
-    let feature = LaterFeature::DeletedReadings;
-    if !feature.is_in(&shard.group.features()) {
-        let info = format!(
-            "deleting readings needs the feature {0}; upgrade all nodes and edges, then wait or run `banyan ctl feature enable {0}`",
-            feature.name()
-        );
-        return Err(Refusal::new(StatusCode::ServiceUnavailable, info));
-    }
+    require(shard, LaterFeature::DeletedReadings, "deleting readings")?;
     request.method = Method::Create;
     Ok(())
+}
+
+/// Rejects a batch with long names while a node may be unable to read it.
+pub(super) fn check_long_names(shard: &Inner, request: &RequestPrimitive) -> Result<(), Refusal> {
+    let (Some(ReadingsRequest::Store { .. }), Body::Representation(instance)) =
+        (&request.readings, &request.body)
+    else {
+        return Ok(());
+    };
+    match typed_content(instance) {
+        Some((Some(media_type), _)) if media_type.starts_with(LONG_NAMES) => {
+            require(shard, LaterFeature::LongNames, "a name above 256 bytes")
+        }
+        _ => Ok(()),
+    }
+}
+
+fn require(shard: &Inner, feature: LaterFeature, what: &str) -> Result<(), Refusal> {
+    if feature.is_in(&shard.group.features()) {
+        return Ok(());
+    }
+    let info = format!(
+        "{what} needs the feature {0}; upgrade all nodes and edges, then wait or run `banyan ctl feature enable {0}`",
+        feature.name()
+    );
+    Err(Refusal::new(StatusCode::ServiceUnavailable, info))
 }
 
 /// Moves the origin that an edge has added to a content type into the readings type, which clients do not see. Until the log

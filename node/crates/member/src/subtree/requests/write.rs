@@ -462,7 +462,9 @@ fn decide(
         }
     }
     let method = request.method;
-    if let Err(refusal) = readings::as_create(shard, &mut request) {
+    if let Err(refusal) =
+        readings::as_create(shard, &mut request).and_then(|()| readings::check_long_names(shard, &request))
+    {
         return Ok(Decision::Answer(refusal.into()));
     }
     // The router has already rejected requests that depend on the feature; the remaining ones are ordinary

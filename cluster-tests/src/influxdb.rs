@@ -5,22 +5,29 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use cluster_tests::cluster::free_ports;
-use cluster_tests::device::Device;
-use cluster_tests::process::Process;
-
-use super::text;
+use crate::cluster::free_ports;
+use crate::device::Device;
+use crate::process::Process;
 
 const START_ATTEMPTS: usize = 100;
 
-pub(super) struct InfluxDb {
-    pub(super) process: Process,
-    pub(super) address: String,
-    pub(super) data: PathBuf,
+/// A server, which is killed when this value is dropped.
+#[derive(Debug)]
+pub struct InfluxDb {
+    /// The process.
+    pub process: Process,
+    /// `host:port` of its HTTP API.
+    pub address: String,
+    /// The directory with its compressed files.
+    pub data: PathBuf,
 }
 
 impl InfluxDb {
-    pub(super) async fn start(dir: &Path) -> Result<InfluxDb, String> {
+    /// Starts a server with its files in `dir`.
+    ///
+    /// # Errors
+    /// `influxd` is not installed, or does not start.
+    pub async fn start(dir: &Path) -> Result<InfluxDb, String> {
         let ports = free_ports(2);
         // The cache is written to the compressed files after two idle seconds instead of ten minutes.
         let settings = format!(
@@ -32,7 +39,7 @@ impl InfluxDb {
         );
         fs::create_dir_all(dir)
             .and_then(|()| fs::write(dir.join("influxdb.conf"), settings))
-            .map_err(text)?;
+            .map_err(|error| error.to_string())?;
         let mut command = Command::new("influxd");
         command.args(["-config", "influxdb.conf"]).current_dir(dir);
         let process = Process::start("influxd", command, dir)
