@@ -265,6 +265,10 @@ fn prometheus_gets_the_newest_value_of_each_name_however_old_it_is() {
         );
         assert_eq!(lines(&cluster, "/readings?newest=1&within=1h").await.len(), 2);
         assert_eq!(lines(&cluster, "/readings?newest=1&since=2020-01-01").await.len(), 4);
+        // The deletion ends now, long after the newest reading.
+        ok(&cluster, "DELETE", &format!("{readings}?name=state"), "").await;
+        let newest = lines(&cluster, "/readings?newest=1&within=1h").await;
+        assert_eq!(newest.len(), 1, "{newest:?}");
     });
 }
 

@@ -8,13 +8,14 @@ use crate::subtree::{
     ShardError, ShardHandle,
     state::view::{View, ViewError},
 };
+use banyan_codec::readings::Deletion;
 use banyan_model::{
     Entity, Path, Timestamp,
     access::Flag,
     name_index::{self, NameHash, NameTimes},
     path::Slot,
     query::{self, Position, fleet::Scope},
-    readings::{ReadingsOrder, ReadingsPage, ReadingsQuery},
+    readings::{MeasuredInstance, ReadingsOrder, ReadingsPage, ReadingsQuery},
     tombstone::Tombstone,
     tree::Tree,
 };
@@ -29,6 +30,8 @@ use std::{
 const PAGE_BYTES: usize = 512 << 10;
 /// Time after which a page is sent although it is not full, so that the node does not count as unresponsive.
 const PAGE_TIME: Duration = Duration::from_millis(200);
+/// Number of deletions that are skipped to find a container's newest batch. With more, `within` does not limit the search.
+const DELETIONS_MAX: u32 = 64;
 
 /// A page that is being filled.
 struct PageReader<'a> {
@@ -250,10 +253,12 @@ impl PageReader<'_> {
         let mut selection = ReadingsQuery::from(self.query.measured.unwrap_or_default());
         let read_newest = || read(&ReadingsQuery { instances_max: 1, ..selection.clone() });
         let newest_page = self.query.within_ms.map(|_| read_newest()).transpose()?;
-        if let Some(within) = self.query.within_ms
-            && let Some(newest) = newest_page.as_ref().and_then(|page| page.instances.first())
+        if let Some((within, page)) = self.query.within_ms.zip(newest_page.as_ref())
+            && let Some(newest) = newest_reading(page, || {
+                read(&ReadingsQuery { instances_max: DELETIONS_MAX, ..selection.clone() })
+            })?
         {
-            let newest = selection.until.map_or(newest.last(), |until| until.min(newest.last()));
+            let newest = selection.until.map_or(newest, |until| until.min(newest));
             selection.since = selection.since.max(Some(Timestamp(newest.0.saturating_sub_unsigned(within))));
         }
         let name_times = (self.query.newest > 0).then(|| name_index::times(tree, container)).transpose()?;
@@ -279,6 +284,25 @@ impl PageReader<'_> {
     fn read<T>(&self, work: impl FnOnce(&View<'_>) -> Result<T, ViewError>) -> Result<T, ShardError> {
         self.shard.read_owned(self.first, self.last, work)
     }
+}
+
+/// Returns the end of the newest batch, given the page with the newest instance. A deletion is an instance too, and may end much
+/// later.
+fn newest_reading(
+    newest: &ReadingsPage,
+    read_more: impl FnOnce() -> Result<ReadingsPage, ViewError>,
+) -> Result<Option<Timestamp>, ViewError> {
+    let end = |page: &ReadingsPage| {
+        let mut batches = page
+            .instances
+            .iter()
+            .filter(|one| one.content.content_type.as_deref() != Some(Deletion::MEDIA_TYPE));
+        batches.next().map(MeasuredInstance::last)
+    };
+    Ok(match end(newest) {
+        None if !newest.instances.is_empty() => end(&read_more()?),
+        end => end,
+    })
 }
 
 /// Estimates how many of the newest instances have `count` readings of each name. Returns 0, which selects a full page, if
