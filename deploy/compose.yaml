@@ -117,6 +117,7 @@ services:
       - {source: datasource, target: /etc/grafana/provisioning/datasources/banyan.yaml}
       - {source: dashboards, target: /etc/grafana/provisioning/dashboards/banyan.yaml}
       - {source: readings, target: /etc/grafana/readings/readings.json}
+      - {source: history, target: /etc/grafana/readings/history.json}
     volumes: ["grafana:/var/lib/grafana", "../helm/banyan/files/dashboards:/etc/grafana/dashboards:ro"]
     ports: ["127.0.0.1:3000:3000"]
     healthcheck: {test: [CMD, wget, -q, --spider, "http://127.0.0.1:3000/api/health"], interval: 5s, start_period: 60s}
@@ -137,5 +138,6 @@ configs:
   alerts: {file: ../helm/banyan/files/alerts.yaml}
   reading-alerts: {file: compose/reading-alerts.yaml}
   readings: {file: compose/readings.json}
+  history: {file: compose/history.json}
   datasource: {file: compose/datasource.yaml}
   dashboards: {file: compose/dashboards.yaml}

@@ -21,6 +21,7 @@ const CRATES: &[(&str, &str)] = &[
     ("proto", "model"),
     ("node/crates/trace", "model"),
     ("node/crates/codec", "model"),
+    ("node/crates/influxql", "codec model"),
     // Uses only the detection of text encodings.
     ("node/crates/management", "codec"),
     ("node/crates/backup", "model proto"),
@@ -30,7 +31,7 @@ const CRATES: &[(&str, &str)] = &[
     // Uses only the node ids from the model.
     ("node/crates/raft", "storage proto model"),
     ("node/crates/net", "metrics model"),
-    ("node/crates/http", "net codec model program"),
+    ("node/crates/http", "net codec influxql model program"),
     ("node/crates/console", "http net client management model program proto"),
     ("node/crates/ctl", "http net backup client codec management model program proto registry"),
     ("node/crates/data", "http net backup codec model program"),

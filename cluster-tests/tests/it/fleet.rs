@@ -1,5 +1,6 @@
 //! The readings of many containers: selection, access rights, summaries, the feed, and the format for Prometheus.
 
+mod consumption;
 mod newest;
 mod tombstones;
 

@@ -30,6 +30,7 @@ mod flow;
 mod gateway;
 mod group_of_thousand;
 mod guards;
+mod influx_queries;
 mod influx_writes;
 mod kill_all;
 mod kill_leader;

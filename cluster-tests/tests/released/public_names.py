@@ -25,6 +25,7 @@ INTERNAL = {
     "banyan_devices",
     "banyan_edge_core",
     "banyan_http",
+    "banyan_influxql",
     "banyan_member",
     "banyan_mqtt",
     "banyan_net",

@@ -62,3 +62,23 @@ def test_summaries_of_an_imported_file_equal_those_of_pandas(scl_base, applicati
             for summary in summaries
         ]
         assert actual == expected
+
+
+@pytest.mark.parametrize("zone", ZONES)
+def test_consumption_equals_the_interpolation_of_pandas(container, zone):
+    generator = random.Random(zone)
+    times = counter(generator).index
+    true = pandas.Series([generator.randrange(1, 5000) for _ in times], times).cumsum() + 10**6
+    is_dropout = pandas.Series([0 < at < len(times) - 1 and generator.random() < 0.02 for at in range(len(times))], times)
+    container.push_frame(true.mask(is_dropout, 0).to_frame("kWh"))
+    valid = true[~is_dropout]
+
+    for every, period in PERIODS.items():
+        local = pandas.period_range("2025-02-01", "2025-11-30", freq=period).to_timestamp()
+        bounds = local.tz_localize(zone, nonexistent="shift_forward").tz_convert("UTC")
+        expected = valid.reindex(valid.index.union(bounds)).interpolate("time")[bounds].diff().iloc[1:]
+        is_read = bounds.isin(valid.index)
+        actual = container.frame(since=bounds[0], until=bounds[-1], every=every, zone=zone, columns="consumption")
+        assert actual.time.tolist() == bounds[:-1].tolist()
+        assert actual.consumption.tolist() == pytest.approx(expected.tolist(), abs=0.002)
+        assert actual.estimated.tolist() == (~(is_read[:-1] & is_read[1:])).tolist()

@@ -2,11 +2,16 @@
 
 pub use crate::onem2m::definitions::specializations::unvalidated_definition;
 pub use crate::onem2m::primitive::has_empty_targets;
+pub use crate::readings::consumption::{Consumption, TooManyRows};
 pub use crate::readings::footprint::Footprint;
 pub use crate::readings::import::influx_write::{DroppedLines, InfluxWrite, LineGroup};
 pub use crate::readings::origin::{set_origin, split_origin};
+pub use crate::readings::usage::Usages;
 pub use crate::readings::{
     batch::read_message,
     shape::{LONG_NAMES, OWNTRACKS},
+    summary::{aligned_interval, interval_end},
+    totals::consumption_of,
+    zone::local_millis,
 };
 pub use crate::text_encoding::{EncodedText, Evidence};

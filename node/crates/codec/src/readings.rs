@@ -12,6 +12,8 @@
 pub(crate) mod batch;
 mod builder;
 mod combine;
+pub(crate) mod consumption;
+mod counter;
 mod decimal;
 mod deletion;
 mod document;
@@ -30,12 +32,13 @@ mod regular;
 mod samples;
 pub(crate) mod shape;
 pub mod sparkplug;
-mod summary;
+pub(crate) mod summary;
 mod table;
 mod time;
-mod totals;
+pub(crate) mod totals;
+pub(crate) mod usage;
 mod writer;
-mod zone;
+pub(crate) mod zone;
 
 pub use batch::{NewBatch, stored, stored_for_writer};
 pub use builder::{Arrival, FORECAST_MAX_MS, READINGS_MAX};

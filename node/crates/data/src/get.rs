@@ -34,7 +34,7 @@ pub struct Get {
     /// Aggregate into intervals of this length: min, max, mean, last, count
     #[arg(long, value_name = "SPAN")]
     every: Option<String>,
-    /// Add these columns to the aggregates, separated by commas: first, sum, increase
+    /// Add these columns to the aggregates, separated by commas: first, sum, consumption, increase
     #[arg(long, value_name = "LIST", requires = "every", conflicts_with = "newest")]
     columns: Option<String>,
     /// Time zone for days, weeks and months, and for --since and --until [default: UTC]
@@ -112,31 +112,38 @@ impl Get {
             (Err(error), None) => return Err(error),
         };
         let mut response = Answer::new(edge, response.into_body());
+        let mut count = 0;
         match self.options.output {
             Output::Json | Output::Jsonl | Output::Csv => {
+                let mut previous = b'\n';
                 while let Some(part) = response.next().await? {
+                    // Each row in JSON starts a line.
+                    for &byte in part.iter().filter(|_| is_shortened) {
+                        count += u64::from((previous, byte) == (b'\n', b'{'));
+                        previous = byte;
+                    }
                     print::write(&part)?;
                 }
             }
             Output::Table => {
                 let mut table = Table::default();
-                let mut count = 0;
                 while let Some(rows) = response.rows().await? {
                     count += rows.len() as u64;
                     print::write(table.page(&rows).as_bytes())?;
                 }
-                if is_shortened && is_single && count == NEWEST {
-                    note(format_args!(
-                        "showing only the newest {NEWEST} rows; for more, use --newest, --since or -o csv"
-                    ));
-                }
             }
             Output::Raw => {
                 while let Some(rows) = response.rows().await? {
+                    count += rows.len() as u64;
                     let values: String = rows.iter().map(print::value_line).collect();
                     print::write(values.as_bytes())?;
                 }
             }
+        }
+        if is_shortened && is_single && count == NEWEST {
+            note(format_args!(
+                "showing only the newest {NEWEST} rows; for more, use --newest, --since or -o csv"
+            ));
         }
         Ok(())
     }

@@ -43,7 +43,7 @@ pub enum Command {
     ///
     /// Example: banyan get meter/power --since 7d --every 1h -o csv
     ///
-    /// Example: banyan get '+/energy' --every 1d --columns increase --combine sum
+    /// Example: banyan get '+/energy' --every 1d --columns consumption --combine sum
     Get(get::Get),
     /// Store a value, or import a file from standard input
     ///

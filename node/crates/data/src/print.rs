@@ -84,7 +84,7 @@ fn for_terminal(mut previous: u8, bytes: &[u8]) -> Vec<u8> {
 pub(crate) type Row = BTreeMap<String, Box<RawValue>>;
 
 /// The fields of a row, in column order.
-const COLUMNS: [&str; 17] = [
+const COLUMNS: [&str; 19] = [
     "path",
     "container",
     "time",
@@ -96,9 +96,11 @@ const COLUMNS: [&str; 17] = [
     "first",
     "last",
     "sum",
+    "consumption",
     "increase",
     "unit",
     "count",
+    "estimated",
     "resets",
     "containers",
     "size",

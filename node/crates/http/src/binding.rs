@@ -6,6 +6,7 @@ mod head;
 mod import;
 mod influx;
 mod influx_lines;
+mod influx_query;
 mod portless;
 mod registered_links;
 mod totals;
@@ -14,7 +15,7 @@ mod without_body;
 
 use crate::{
     Handler, Response, ResponseMemory, Service, channel_http, discovery, events, gzip,
-    handler::{Exchange, LineStream, Pages},
+    handler::{Exchange, FleetSelection, LineStream, Pages},
     hold::HeldConnections,
     identity::Identity,
     intake::{self, BufferedBody, RequestBody},
@@ -25,7 +26,10 @@ use crate::{
     response::{self, ResponseContext},
     tap::RequestTap,
 };
-use banyan_codec::{Edition, Limits, readings::Writer};
+use banyan_codec::{
+    Edition, Limits,
+    readings::{Column, Writer},
+};
 use banyan_model::{
     Entity, Method, Path, Refusal, RequestPrimitive, ResponsePrimitive, Scl, StatusCode, channel,
     primitive::{Listing, ReferencePoint},
@@ -266,6 +270,15 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         context: &mut ResponseContext,
     ) -> HandlerOutcome {
         match readings {
+            ReadingsPart::Selected { selection, format, columns }
+                if let Some(interval) = selection.every
+                    && columns.contains(&Column::Consumption) =>
+            {
+                let writer = Writer::for_totals(format, &columns);
+                let selection = FleetSelection::summaries(selection, interval, columns);
+                let response = self.consumption(request, selection, writer, head, peer).await;
+                response.map_or_else(|response| HandlerOutcome::Ours(response.into()), HandlerOutcome::Whole)
+            }
             ReadingsPart::Selected { selection, format, columns } => {
                 let container = request.target.parent().unwrap_or_default();
                 let selected = match selection.every {

@@ -60,6 +60,17 @@ impl Web {
                     line,
                 )
             }
+            way @ (AccessMethod::InfluxSelect | AccessMethod::InfluxShow) => {
+                let statement = if way == AccessMethod::InfluxShow {
+                    "SHOW+FIELD+KEYS"
+                } else {
+                    "SELECT+*+FROM+/./+LIMIT+1"
+                };
+                let path = format!("/query?db={}/{}&q={statement}", target.owner_name(), target.name);
+                let document = etsi::parse(&self.send(&Request::get(path)).await?)?;
+                let error = document["results"][0]["error"].as_str();
+                return error.map_or(Ok(()), |error| Err(Failure::new(Reason::Other, error)));
+            }
             AccessMethod::Deletion => {
                 Request { method: "DELETE", ..Request::get(target.path() + "/readings?name=old") }
             }

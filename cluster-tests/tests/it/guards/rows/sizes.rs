@@ -18,8 +18,14 @@ pub(super) fn settings() -> String {
 }
 
 pub(super) async fn request(site: &Site, edge: &Server, column: Column) -> Cell {
-    let has_no_body =
-        matches!(column.way, AccessMethod::Bootstrap | AccessMethod::Deletion | AccessMethod::Fleet);
+    let has_no_body = matches!(
+        column.way,
+        AccessMethod::Bootstrap
+            | AccessMethod::Deletion
+            | AccessMethod::Fleet
+            | AccessMethod::InfluxSelect
+            | AccessMethod::InfluxShow
+    );
     exempt(column.subscribes() || has_no_body, "the client sends no value")?;
     let server = site.gateway_or(edge, column);
     let limit = match column.way {

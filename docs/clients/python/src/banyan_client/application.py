@@ -165,7 +165,7 @@ class Container:
 
         `since` (inclusive) and `until` (exclusive) select a period, `name` one or more names, and `newest` that many
         of the newest rows, newest first. `zone` is the time zone of days, weeks and months. `columns` adds "first",
-        "sum" or "increase" to summaries. If the response is incomplete, the iterator raises a BanyanError.
+        "sum", "consumption" or "increase" to summaries. If the response is incomplete, the iterator raises a BanyanError.
         """
         return rows(self._application, f"{self.path}/readings", parameters(selection, every, columns))
 

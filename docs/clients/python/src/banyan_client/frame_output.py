@@ -23,6 +23,8 @@ def frame(rows: Sequence[Reading | Summary], query: dict[str, Any], wide: bool) 
     aggregates = ["min", "max", "mean", "last", "count"] + [column for column in ("first", "sum", "increase") if column in requested]
     if "increase" in requested:
         aggregates.append("resets")
+    if "consumption" in requested:
+        aggregates += ["consumption", "estimated"]
     if wide:
         return pandas.concat({aggregate: _wide(rows, aggregate, zone) for aggregate in aggregates}, axis="columns", sort=True)
     return _long(rows, ["name", "unit", *aggregates], zone)

@@ -21,7 +21,7 @@ class Summary:
     """Aggregates of the readings with one name and unit in the interval that starts at `time`, which is in UTC.
 
     `min`, `max` and `mean` are None if no value is a number. The fields after `count` are None unless the query
-    requested them with `columns`.
+    requested them with `columns`. With `consumption`, an interval within a gap has the count 0, and `last` is None.
     """
 
     time: datetime
@@ -30,9 +30,11 @@ class Summary:
     min: float | None
     max: float | None
     mean: float | None
-    last: Value
+    last: Value | None
     count: int
     first: Value | None = None
     sum: float | None = None
     increase: float | None = None
     resets: int | None = None
+    consumption: float | None = None
+    estimated: bool | None = None

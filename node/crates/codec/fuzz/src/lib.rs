@@ -1,6 +1,7 @@
 //! Properties that the fuzz targets check: anything that decodes can be encoded in every format and decoded unchanged.
 
 pub mod import;
+pub mod influxql;
 pub mod onem2m;
 
 use banyan_codec::{

@@ -5,6 +5,7 @@ use super::{
     decimal::Decimal,
     footprint::Footprint,
     reading::{Quantity, is_same},
+    usage::Consumed,
 };
 use banyan_model::Timestamp;
 use std::{
@@ -36,6 +37,7 @@ pub struct Combined {
     pub(super) count: u64,
     pub(super) resets: u64,
     pub(super) containers: u64,
+    pub(super) consumed: Option<Consumed>,
 }
 
 /// Takes the readings of one container after another, each sorted by time. Readings that are not numbers are ignored.
@@ -95,13 +97,29 @@ impl Combination {
     }
 
     #[inline]
-    fn add(self, total: Decimal, value: Decimal) -> Decimal {
+    pub(super) fn add(self, total: Decimal, value: Decimal) -> Decimal {
         match self {
             Combination::Sum | Combination::Mean => total.plus(value),
             Combination::Min if value.compare(total).is_lt() => value,
             Combination::Max if value.compare(total).is_gt() => value,
             Combination::Min | Combination::Max => total,
         }
+    }
+
+    /// Returns the number by which the total of this many containers is divided.
+    pub(super) fn divisor(self, containers: u64) -> u64 {
+        if self == Combination::Mean { containers } else { 1 }
+    }
+}
+
+impl Combined {
+    /// Returns the row of an interval in which no container has a reading.
+    pub(super) fn without_readings(
+        time: Timestamp,
+        quantity: Quantity,
+        consumed: Option<Consumed>,
+    ) -> Combined {
+        Combined { time, quantity, values: Default::default(), count: 0, resets: 0, containers: 0, consumed }
     }
 }
 
@@ -166,7 +184,7 @@ impl Combiner {
         let mut combined = Vec::with_capacity(self.rows);
         for Series { quantity, rows, .. } in self.series {
             for Row { time, values, count, resets, containers } in rows {
-                let divisor = if self.combination == Combination::Mean { containers } else { 1 };
+                let divisor = self.combination.divisor(containers);
                 let values = values.map(|value| value.divided_by(divisor).to_number());
                 combined.push(Combined {
                     time,
@@ -175,6 +193,7 @@ impl Combiner {
                     count,
                     resets,
                     containers,
+                    consumed: None,
                 });
             }
         }

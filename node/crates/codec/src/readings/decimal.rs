@@ -16,6 +16,7 @@ pub(super) enum Decimal {
 }
 
 const DECIMALS_MAX: u32 = 15;
+const SHARE_DECIMALS: u32 = 3;
 
 impl Decimal {
     pub(super) const ZERO: Decimal = Decimal::Exact { units: 0, decimals: 0 };
@@ -54,16 +55,43 @@ impl Decimal {
         Decimal::Rounded(self.to_f64() + other.to_f64())
     }
 
-    /// Returns the growth of a counter from `previous` to this value, or `None` if the counter was reset.
     #[inline]
-    pub(super) fn growth_from(self, previous: Decimal) -> Option<Decimal> {
-        let negated = match previous {
+    pub(super) fn minus(self, other: Decimal) -> Decimal {
+        self.plus(match other {
             Decimal::Exact { units, decimals } if units > i128::MIN => {
                 Decimal::Exact { units: -units, decimals }
             }
             other => Decimal::Rounded(-other.to_f64()),
-        };
-        self.compare(previous).is_ge().then(|| self.plus(negated))
+        })
+    }
+
+    /// Returns the growth of a counter from `previous` to this value, or `None` if the counter was reset.
+    #[inline]
+    pub(super) fn growth_from(self, previous: Decimal) -> Option<Decimal> {
+        self.compare(previous).is_ge().then(|| self.minus(previous))
+    }
+
+    /// Returns `part / whole` of a number that is not negative, with up to [`SHARE_DECIMALS`] further decimals.
+    pub(super) fn share(self, part: i64, whole: i64) -> Decimal {
+        match self {
+            _ if part == whole => self,
+            Decimal::Exact { decimals, .. } if part == 0 => Decimal::Exact { units: 0, decimals },
+            Decimal::Exact { units, decimals } if let Some(product) = units.checked_mul(part.into()) => {
+                let finest = (decimals + SHARE_DECIMALS).min(DECIMALS_MAX);
+                let units = (product / i128::from(whole) + step(finest) / 2) / step(finest) * step(finest);
+                let needed = (decimals..finest).find(|decimals| units % step(*decimals) == 0);
+                Decimal::Exact { units, decimals: needed.unwrap_or(finest) }
+            }
+            _ => Decimal::Rounded(self.to_f64() * (part as f64 / whole as f64)),
+        }
+    }
+
+    /// Returns true if this number shows at least as many decimals as the other one.
+    pub(super) fn has_decimals_of(self, other: Decimal) -> bool {
+        match (self, other) {
+            (Decimal::Exact { decimals: own, .. }, Decimal::Exact { decimals, .. }) => own >= decimals,
+            _ => true,
+        }
     }
 
     #[inline]

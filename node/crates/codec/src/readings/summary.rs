@@ -20,6 +20,8 @@ use std::{cmp::Ordering, sync::Arc};
 pub struct Interval {
     length: Length,
     zone: TimeZone,
+    /// A local time at which an interval of fixed length starts, in milliseconds.
+    origin: i64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -65,8 +67,20 @@ struct Group {
 }
 
 const HOUR: i64 = 3_600_000;
+const DAY: i64 = 24 * HOUR;
+const AFTER_LAST: i64 = Timestamp::LAST.0 + 1;
 /// Monday, 1970-01-05.
-const MONDAY: i64 = 4 * 86_400_000;
+const MONDAY: i64 = 4 * DAY;
+
+/// Returns the intervals with a positive length, one of which starts at a local time. Both are in milliseconds.
+pub fn aligned_interval(length: i64, origin: i64, zone: TimeZone) -> Interval {
+    Interval { length: Length::Millis(length), zone, origin }
+}
+
+/// Returns the end of the interval that contains `time`.
+pub fn interval_end(interval: Interval, time: Timestamp) -> Timestamp {
+    interval.end(time)
+}
 
 impl Interval {
     /// Converts a duration to an interval in UTC. Returns `None` if it is zero, negative, or mixes months with a fixed time.
@@ -78,7 +92,7 @@ impl Interval {
             XsdDuration { negative: false, months: 1.., millis: 0 } => Length::Months(duration.months.into()),
             _ => return None,
         };
-        Some(Interval { length, zone: TimeZone::UTC })
+        Some(Interval { length, zone: TimeZone::UTC, origin: MONDAY })
     }
 
     /// Aligns the intervals to the local time of a zone. A day then has 23 or 25 hours when the clocks change.
@@ -94,17 +108,38 @@ impl Interval {
         match self.length {
             // Short intervals keep their length, so the two passes through a repeated hour stay apart.
             Length::Millis(length) if length <= HOUR || length % HOUR != 0 => {
-                Timestamp(time.0 - (local - MONDAY).rem_euclid(length))
+                Timestamp(time.0 - (local - self.origin).rem_euclid(length))
             }
-            Length::Millis(length) => self.zone.earliest(local - (local - MONDAY).rem_euclid(length)),
+            Length::Millis(length) => self.zone.earliest(local - (local - self.origin).rem_euclid(length)),
             Length::Months(length) => {
-                let (year, month, _) = civil(local.div_euclid(86_400_000));
+                let (year, month, _) = civil(local.div_euclid(DAY));
                 let month = (year * 12 + month - 1).div_euclid(length) * length;
                 let (year, month) = (month.div_euclid(12), month.rem_euclid(12) + 1);
                 let begin = Timestamp::parse(&format!("{year:04}-{month:02}-01T00:00:00Z"));
                 begin.map_or(Timestamp::FIRST, |begin| self.zone.earliest(begin.0))
             }
         }
+    }
+
+    /// Returns the end of the interval that contains `time`.
+    pub(super) fn end(self, time: Timestamp) -> Timestamp {
+        let start = self.begin(time);
+        let is_inside = |millis: i64| self.begin(Timestamp(millis)) == start;
+        let length = match self.length {
+            Length::Millis(length) => length,
+            Length::Months(length) => length * 31 * DAY,
+        };
+        let usual = start.0.saturating_add(length).min(AFTER_LAST);
+        if usual > time.0 && (usual == AFTER_LAST || is_inside(usual - 1) && !is_inside(usual)) {
+            return Timestamp(usual);
+        }
+        // The month is shorter, or the clocks change. No change has exceeded a day.
+        let (mut inside, mut outside) = (time.0, usual.max(time.0) + 2 * DAY);
+        while outside - inside > 1 {
+            let middle = inside.midpoint(outside);
+            *(if is_inside(middle) { &mut inside } else { &mut outside }) = middle;
+        }
+        Timestamp(outside)
     }
 
     /// Removes and returns the leading samples that are in the interval from `start`. None may be before that interval.

@@ -2,7 +2,7 @@
 
 use super::{
     Interval, Number, Reading, Summarizer, Summary, Value, decimal::Decimal, footprint::Footprint,
-    reading::Quantity,
+    reading::Quantity, usage::Consumed,
 };
 use banyan_model::Timestamp;
 use std::collections::BTreeMap;
@@ -17,6 +17,8 @@ pub enum Column {
     Sum,
     /// The growth of a counter, with the number of its resets.
     Increase,
+    /// The difference between a counter's values at both ends of the interval, and whether it is estimated.
+    Consumption,
 }
 
 /// A summary with the values of all additional columns.
@@ -33,6 +35,7 @@ pub struct Totals {
     pub increase: Option<Number>,
     /// Number of values that are lower than the value before them. They add nothing to the increase.
     pub resets: u64,
+    pub(super) consumed: Option<Consumed>,
 }
 
 /// Aggregates readings that are sorted by time, oldest first.
@@ -54,7 +57,9 @@ struct Group {
 impl Column {
     /// Parses the name of a column.
     pub fn parse(name: &str) -> Option<Column> {
-        [Column::First, Column::Sum, Column::Increase].into_iter().find(|column| column.names()[0] == name)
+        [Column::First, Column::Sum, Column::Increase, Column::Consumption]
+            .into_iter()
+            .find(|column| column.names()[0] == name)
     }
 
     /// Returns the names of the fields that the column adds.
@@ -63,6 +68,31 @@ impl Column {
             Column::First => &["first"],
             Column::Sum => &["sum"],
             Column::Increase => &["increase", "resets"],
+            Column::Consumption => &["consumption", "estimated"],
+        }
+    }
+}
+
+/// Returns the column `consumption`.
+pub fn consumption_of(totals: &Totals) -> Option<&Number> {
+    totals.consumed.as_ref().map(|consumed| &consumed.amount)
+}
+
+impl Totals {
+    /// Returns the row of an interval within a gap. Its count is 0, so `first` and `last` are not written.
+    pub(super) fn without_readings(
+        time: Timestamp,
+        (name, unit): Quantity,
+        consumed: Option<Consumed>,
+    ) -> Totals {
+        let last = Value::Bool(false);
+        Totals {
+            first: last.clone(),
+            summary: Summary { time, name, unit, min: None, max: None, mean: None, last, count: 0 },
+            sum: None,
+            increase: None,
+            resets: 0,
+            consumed,
         }
     }
 }
@@ -137,6 +167,7 @@ impl Totalizer {
                 sum: sum.and_then(Decimal::to_number),
                 increase: increase.and_then(Decimal::to_number),
                 resets,
+                consumed: None,
             })
         };
         summaries.into_iter().filter_map(totals).collect()

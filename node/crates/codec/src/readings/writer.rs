@@ -10,6 +10,7 @@ use super::{
     number::CommaMeaning,
     reading::BINARY,
     table::{IN_UTC, is_plain_name, is_plain_text, marked},
+    usage::Consumed,
 };
 use banyan_model::Timestamp;
 use csv::{Terminator, WriterBuilder};
@@ -62,6 +63,7 @@ enum Cell<'a> {
     Binary(&'a str),
     Number(&'a Number),
     Count(u64),
+    Flag(bool),
     Time(Timestamp),
 }
 
@@ -300,6 +302,19 @@ impl<'a> Cell<'a> {
         number.as_ref().map_or(Cell::Missing, Cell::Number)
     }
 
+    /// Returns the first or last value of a summary, which has none in an interval without readings.
+    fn value_of(summary: &Summary, value: &'a Value) -> Cell<'a> {
+        if summary.count == 0 { Cell::Missing } else { Cell::Value(value) }
+    }
+
+    fn consumption(consumed: &'a Option<Consumed>) -> Cell<'a> {
+        consumed.as_ref().map_or(Cell::Missing, |consumed| Cell::Number(&consumed.amount))
+    }
+
+    fn estimated(consumed: &Option<Consumed>) -> Cell<'a> {
+        consumed.as_ref().map_or(Cell::Missing, |consumed| Cell::Flag(consumed.is_estimated))
+    }
+
     fn write_json(&self, out: &mut Vec<u8>) {
         let written = match *self {
             Cell::Name(text) | Cell::Binary(text) => return write_text(out, text),
@@ -307,7 +322,7 @@ impl<'a> Cell<'a> {
             Cell::Value(Value::Number(number)) | Cell::Number(number) => {
                 out.write_all(number.as_str().as_bytes())
             }
-            Cell::Value(Value::Bool(value)) => write!(out, "{value}"),
+            Cell::Value(&Value::Bool(value)) | Cell::Flag(value) => write!(out, "{value}"),
             Cell::Count(count) => write!(out, "{count}"),
             Cell::Time(time) => write!(out, "\"{time}\""),
             Cell::Missing => out.write_all(b"null"),
@@ -336,7 +351,7 @@ impl<'a> Cell<'a> {
             Cell::Binary(text) => text_cell(text, comma),
             Cell::Value(Value::Number(number)) => with_comma(number.as_str(), comma),
             Cell::Number(number) => with_comma(number.as_str(), comma),
-            Cell::Value(Value::Bool(value)) => value.to_string(),
+            Cell::Value(Value::Bool(value)) | Cell::Flag(value) => value.to_string(),
             Cell::Count(count) => count.to_string(),
         }
     }
@@ -366,16 +381,18 @@ fn summary_cells(summary: &Summary) -> [Cell<'_>; SUMMARY.len()] {
         Cell::number(min),
         Cell::number(max),
         Cell::number(mean),
-        Cell::Value(last),
+        Cell::value_of(summary, last),
         Cell::Count(*count),
     ]
 }
 
 fn totals_cell<'t>(totals: &'t Totals, column: &str) -> Cell<'t> {
     match column {
-        "first" => Cell::Value(&totals.first),
+        "first" => Cell::value_of(&totals.summary, &totals.first),
         "sum" => Cell::number(&totals.sum),
         "increase" => Cell::number(&totals.increase),
+        "consumption" => Cell::consumption(&totals.consumed),
+        "estimated" => Cell::estimated(&totals.consumed),
         _ => totals.increase.as_ref().map_or(Cell::Missing, |_| Cell::Count(totals.resets)),
     }
 }
@@ -395,6 +412,7 @@ fn part(summary: &Summary, column: &str, cell: Cell<'_>) -> Option<Reading> {
         Cell::Value(value) => (value.clone(), summary.unit.clone()),
         Cell::Number(number) => (Value::Number(number.clone()), summary.unit.clone()),
         Cell::Count(count) => (Value::Number(count.into()), None),
+        Cell::Flag(flag) => (Value::Bool(flag), None),
         Cell::Missing | Cell::Name(_) | Cell::Binary(_) | Cell::Time(_) => return None,
     };
     let name = summary.name.as_ref().map_or(column.to_owned(), |name| format!("{name}.{column}"));

@@ -91,6 +91,11 @@ impl TimeZone {
     }
 }
 
+/// Returns the local time at a point in time, in milliseconds since 1970 as if it were UTC.
+pub fn local_millis(zone: TimeZone, time: Timestamp) -> i64 {
+    zone.local(time)
+}
+
 impl fmt::Display for TimeZone {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {

@@ -1,5 +1,6 @@
 //! Tests of the codec: golden files, the project's samples, generated round trips, lenient reading and hostile input.
 
+mod consumption;
 mod edition;
 mod emitted;
 #[path = "../../../model/tests/it/every_type.rs"]

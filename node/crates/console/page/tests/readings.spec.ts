@@ -73,6 +73,11 @@ test("daily consumption follows local days across a daylight-saving change", asy
   expect(header).toContain("increase");
   expect(days).toHaveLength(3);
 
+  await page.getByLabel("Summary", { exact: true }).selectOption("consumption");
+  // The last reading is at 23:00.
+  await expect(column("Consumption")).toHaveText(["46", "46", "48"]);
+  await expect(column("Estimated")).toHaveText(["yes", "", ""]);
+
   await page.getByLabel("Series").selectOption({ label: "usage (l)" });
   await page.getByLabel("Summary", { exact: true }).selectOption("sum");
   await expect(column("Sum")).toHaveText(["2.4", "2.3", "2.4"]);

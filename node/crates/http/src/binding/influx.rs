@@ -19,6 +19,7 @@ use http::{HeaderValue, Request, header, request::Parts};
 use serde_json::json;
 
 const WRITE_PATHS: [&str; 2] = ["/write", "/api/v2/write"];
+const QUERY_PATH: &str = "/query";
 /// The paths at which clients check the server, with the `status` in the response, if it has a body.
 const CHECKS: [(&str, Option<&str>); 3] =
     [("/ping", None), ("/health", Some("pass")), ("/ready", Some("ready"))];
@@ -36,7 +37,10 @@ impl<H: Handler, I: Identity> Binding<H, I> {
     /// Returns true for a request to the InfluxDB API. The resource tree takes precedence.
     pub fn is_influx_request<B>(&self, request: &Request<B>) -> bool {
         let path = request.uri().path();
-        let is_known = if request.method().is_safe() {
+        let is_known = if path == QUERY_PATH {
+            // Without a query, a GET addresses the sclBase of an SCL with this name.
+            request.method() == http::Method::POST || request.uri().query().is_some()
+        } else if request.method().is_safe() {
             CHECKS.iter().any(|(known, _)| *known == path)
         } else {
             WRITE_PATHS.contains(&path)
@@ -56,6 +60,9 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             }
             return response;
         }
+        if head.uri.path() == QUERY_PATH {
+            return self.query_as_influx(head, body, peer).await;
+        }
         if let Err(refusal) = self.translate(&mut head) {
             return response(&refusal.into());
         }
@@ -72,12 +79,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             return Err(Refusal::new(StatusCode::MethodNotAllowed, "method: send line protocol with POST"));
         }
         let parameters = pairs(head.uri.query().unwrap_or_default()).collect::<Result<Vec<_>, _>>()?;
-        let parameter = |wanted: &str| {
-            parameters
-                .iter()
-                .find(|(name, value)| name == wanted && !value.is_empty())
-                .map(|(_, value)| value.as_str())
-        };
+        let parameter = |name| parameter(&parameters, name);
         let name = if head.uri.path() == WRITE_PATHS[0] { "db" } else { "bucket" };
         let invalid = || refuse(name, "expected an application or a container, such as home or home/sensors");
         let mut names: Vec<String> =
@@ -93,33 +95,11 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             percent::encode(parameter("precision").unwrap_or("ns")),
         );
         target.extend(parameter("ahead").map(|ahead| format!("&ahead={}", percent::encode(ahead))));
-        let mut uri = head.uri.clone().into_parts();
-        uri.path_and_query = Some(target.parse().map_err(|_| invalid())?);
-
-        let sent = head.headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
-        let credential = match sent.and_then(|sent| sent.split_once(' ')) {
-            Some(("Token", token)) => Some(token.to_owned()),
-            Some(("Basic", encoded)) => {
-                BASE64_STANDARD.decode(encoded).ok().and_then(|pair| String::from_utf8(pair).ok())
-            }
-            Some(_) => None,
-            None => parameter("u").zip(parameter("p")).map(|(user, password)| format!("{user}:{password}")),
-        };
-        if let Some(credential) = credential {
-            let authorization = match credential.split_once(':') {
-                Some((TOKEN_USER, token)) => format!("Bearer {token}"),
-                Some(_) => format!("Basic {}", BASE64_STANDARD.encode(&credential)),
-                None => format!("Bearer {credential}"),
-            };
-            let mut value = HeaderValue::try_from(authorization)
-                .map_err(|_| refuse("Authorization", "not visible ASCII"))?;
-            value.set_sensitive(true);
-            head.headers.insert(header::AUTHORIZATION, value);
-        }
+        set_target(head, &target).map_err(|_| invalid())?;
+        translate_credential(head, &parameters)?;
         if !self.identity.is_proved() && !head.headers.contains_key(header::FROM) {
             head.headers.insert(header::FROM, HeaderValue::try_from(&names[0]).map_err(|_| invalid())?);
         }
-        head.uri = http::Uri::from_parts(uri).map_err(|_| invalid())?;
         head.extensions.insert(InfluxRequest);
         Ok(())
     }
@@ -165,8 +145,59 @@ impl<H: Handler, I: Identity> Binding<H, I> {
     }
 }
 
+pub(super) fn parameter<'p>(parameters: &'p [(String, String)], wanted: &str) -> Option<&'p str> {
+    parameters
+        .iter()
+        .find(|(name, value)| name == wanted && !value.is_empty())
+        .map(|(_, value)| value.as_str())
+}
+
+/// Replaces the path and the query of a request.
+pub(super) fn set_target(head: &mut Parts, target: &str) -> Result<(), Refusal> {
+    let invalid = || refuse("URI", "too long");
+    let mut uri = head.uri.clone().into_parts();
+    uri.path_and_query = Some(target.parse().map_err(|_| invalid())?);
+    head.uri = http::Uri::from_parts(uri).map_err(|_| invalid())?;
+    Ok(())
+}
+
+/// Changes the credential of an InfluxDB client to an ordinary Authorization header.
+pub(super) fn translate_credential(head: &mut Parts, parameters: &[(String, String)]) -> Result<(), Refusal> {
+    let parameter = |name| parameter(parameters, name);
+    let sent = head.headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
+    let credential = match sent.and_then(|sent| sent.split_once(' ')) {
+        Some(("Token", token)) => Some(token.to_owned()),
+        Some(("Basic", encoded)) => {
+            BASE64_STANDARD.decode(encoded).ok().and_then(|pair| String::from_utf8(pair).ok())
+        }
+        Some(_) => None,
+        None => parameter("u").zip(parameter("p")).map(|(user, password)| format!("{user}:{password}")),
+    };
+    if let Some(credential) = credential {
+        let authorization = match credential.split_once(':') {
+            Some((TOKEN_USER, token)) => format!("Bearer {token}"),
+            Some(_) => format!("Basic {}", BASE64_STANDARD.encode(&credential)),
+            None => format!("Bearer {credential}"),
+        };
+        let mut value =
+            HeaderValue::try_from(authorization).map_err(|_| refuse("Authorization", "not visible ASCII"))?;
+        value.set_sensitive(true);
+        head.headers.insert(header::AUTHORIZATION, value);
+    }
+    Ok(())
+}
+
+pub(super) fn with_body(status: http::StatusCode, json: Bytes) -> Response {
+    let mut response = Response::new(json.into());
+    *response.status_mut() = status;
+    let headers = response.headers_mut();
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    headers.insert("x-influxdb-version", HeaderValue::from_static(VERSION));
+    response
+}
+
 /// Returns 204, or an error with the members that the clients of both versions read.
-fn response(outcome: &ResponsePrimitive) -> Response {
+pub(super) fn response(outcome: &ResponsePrimitive) -> Response {
     let status = match http_status(outcome.status) {
         status if status.is_success() => http::StatusCode::NO_CONTENT,
         http::StatusCode::PAYMENT_REQUIRED => http::StatusCode::UNAUTHORIZED,
@@ -185,13 +216,9 @@ fn response(outcome: &ResponsePrimitive) -> Response {
     let message = if outcome.info.is_empty() { code } else { &outcome.info };
     let error = json!({ "code": code, "message": message, "error": message });
     let body = if status.is_success() { Bytes::new() } else { format!("{error}\n").into() };
-    let mut response = Response::new(body.into());
-    *response.status_mut() = status;
-    let headers = response.headers_mut();
-    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    headers.insert("x-influxdb-version", HeaderValue::from_static(VERSION));
+    let mut response = with_body(status, body);
     if let Some(delay_ms) = outcome.retry_after_ms {
-        headers.insert(header::RETRY_AFTER, delay_ms.div_ceil(1_000).into());
+        response.headers_mut().insert(header::RETRY_AFTER, delay_ms.div_ceil(1_000).into());
     }
     response
 }

@@ -6,6 +6,7 @@ use super::{
     selection::{Presentation, Selection, time_in, zone},
 };
 use banyan_codec::readings::{Column, Combination, FleetLayout, Interval, duration};
+use banyan_influxql::{Scan, ScanKind};
 use banyan_model::{Path, Refusal, Timestamp, internal::Reason, query::fleet, readings::READINGS};
 use std::ops::Range;
 
@@ -107,6 +108,41 @@ pub(crate) fn is_requested(target: &Path, query: &str) -> bool {
 }
 
 impl FleetSelection {
+    /// Selects the summaries of the container that the request addresses.
+    pub(crate) fn summaries(
+        selection: Selection,
+        interval: Interval,
+        columns: Vec<Column>,
+    ) -> FleetSelection {
+        FleetSelection {
+            pattern: None,
+            search_strings: Vec::new(),
+            readings: Selection { every: None, ..selection },
+            rows: RowSelection::Summaries { interval, columns },
+            skips_unreachable: false,
+        }
+    }
+
+    /// Selects what an InfluxQL statement needs.
+    pub(crate) fn of_scan(Scan { pattern, names, since, until, kind }: Scan) -> FleetSelection {
+        let rows = match kind {
+            ScanKind::Readings => RowSelection::All,
+            ScanKind::Newest => {
+                RowSelection::Newest { count: 1, within_ms: since.is_none().then_some(WITHIN_MS) }
+            }
+            ScanKind::Consumption(interval) => {
+                RowSelection::Summaries { interval, columns: vec![Column::Consumption] }
+            }
+        };
+        FleetSelection {
+            pattern: Some(pattern),
+            search_strings: Vec::new(),
+            readings: Selection { since, until, names, ..Selection::default() },
+            rows,
+            skips_unreachable: false,
+        }
+    }
+
     /// Parses a query. Also returns the name of the requested table format, if any.
     pub(crate) fn read(query: &str, now: Timestamp) -> Result<(FleetSelection, Option<String>), Refusal> {
         let own = OwnParameters::read(query, now)?;

@@ -76,7 +76,7 @@ impl Selection {
                     let list = value.split(',').map(Column::parse).collect::<Option<Vec<_>>>();
                     let list = list
                         .filter(|list| (1..list.len()).all(|index| !list[..index].contains(&list[index])));
-                    let expected = "some of first, sum and increase, separated by commas";
+                    let expected = "some of first, sum, consumption and increase, separated by commas";
                     once(&mut columns, &name, list.ok_or_else(|| invalid(&name, "list", &value, expected))?)?;
                 }
                 "format" => once(&mut format, &name, value)?,

@@ -3,7 +3,7 @@
 use crate::readings::writer::SUMMARY;
 
 /// The columns that a query can add.
-const ADDED: [&str; 5] = ["first", "sum", "increase", "resets", "containers"];
+const ADDED: [&str; 7] = ["first", "sum", "increase", "resets", "consumption", "estimated", "containers"];
 
 /// Returns true if the columns, apart from the time, are those of a summary.
 pub(super) fn has_columns<'a>(names: impl Iterator<Item = &'a str> + Clone) -> bool {
@@ -13,5 +13,5 @@ pub(super) fn has_columns<'a>(names: impl Iterator<Item = &'a str> + Clone) -> b
 
 /// Returns true if the values of a column have the unit of the readings.
 pub(super) fn has_unit(column: &str) -> bool {
-    !matches!(column, "count" | "resets" | "containers")
+    !matches!(column, "count" | "resets" | "estimated" | "containers")
 }

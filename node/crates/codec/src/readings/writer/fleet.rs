@@ -210,6 +210,8 @@ fn combined_cell<'a>(row: &'a Combined, column: &str) -> Cell<'a> {
         ("unit", _) => Cell::unit(&row.quantity.1),
         ("count", _) => Cell::Count(row.count),
         ("resets", _) => Cell::Count(row.resets),
+        ("consumption", _) => Cell::consumption(&row.consumed),
+        ("estimated", _) => Cell::estimated(&row.consumed),
         _ => Cell::Count(row.containers),
     }
 }

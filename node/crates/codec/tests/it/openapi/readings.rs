@@ -20,7 +20,7 @@ const PARAMETERS: [(&str, &str, &str); 9] = [
         "string",
         "Time zone for the intervals of every, and for since and until, such as Europe/Berlin.",
     ),
-    ("columns", "string", "Adds first, sum or increase to the aggregates, separated by commas."),
+    ("columns", "string", "Adds first, sum, consumption or increase to the aggregates, separated by commas."),
 ];
 
 const IMPORT_PARAMETERS: [(&str, &str, &str); 11] = [

@@ -20,9 +20,10 @@ export interface Series {
 }
 
 /** A reading, or the summary of an interval. */
-export interface Row extends Series, Partial<Record<"min" | "max" | "mean" | "sum" | "increase" | "resets" | "count", Digits>> {
+export interface Row extends Series, Partial<Record<"min" | "max" | "mean" | "sum" | "consumption" | "increase" | "resets" | "count", Digits>> {
   time: number;
   value?: Digits | string | boolean;
+  estimated?: boolean;
 }
 
 export interface RowPage {

@@ -118,6 +118,8 @@ export async function load(source: Source, selection: Selection, signal: AbortSi
     return result({ notice: `This range has more than ${count(SUMMARIES_MAX)} summaries. Choose a longer interval, a shorter range or one series.` });
   }
   const query = queryOf(plottedNames, { ...period, every: interval.every });
+  // A range that ends just after the newest reading would add a bar for one millisecond.
+  if (selection.summary === "consumption" && selection.until === undefined) query.delete("until");
   if (interval.ms >= DAY) query.set("zone", localZone());
   if (selection.summary !== "mean") query.set("columns", selection.summary);
   return result({ rows: await rowsOf(query), interval, summaryQuery: query.toString() });

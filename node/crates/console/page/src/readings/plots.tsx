@@ -33,13 +33,14 @@ export function Plots({ range, selection }: { range: RangeData; selection: Selec
             }
             const kind = interval ? `${summaries[summary]} per ${interval.name}` : many(points.length, "reading");
             const total = `${rounded(points.reduce((sum, { value }) => sum + value, 0))} ${series.unit}`.trim();
+            const estimates = own.filter(row => row.estimated).length;
             return (
               <Plot
                 key={seriesKey(series)}
                 name={name}
                 unit={series.unit}
                 label={`${name}: ${kind}`}
-                note={hasBars ? `${kind}, ${total} in total` : interval ? `${kind}, with minimum and maximum` : kind}
+                note={hasBars ? `${kind}, ${total} in total${estimates ? `, ${count(estimates)} estimated` : ""}` : interval ? `${kind}, with minimum and maximum` : kind}
                 points={points}
                 interval={interval}
                 hasBars={hasBars}

@@ -13,7 +13,7 @@ export const ranges = {
   all: { label: "All", ms: Infinity },
 };
 
-export const summaries = { mean: "Mean", sum: "Sum", increase: "Increase" };
+export const summaries = { mean: "Mean", sum: "Sum", consumption: "Consumption", increase: "Increase" };
 export type Summary = keyof typeof summaries;
 
 const defaultRanges = { hour: "7d", day: "30d", week: "1y", month: "1y" } as const;

@@ -51,6 +51,7 @@ export function SummariesTable({ rows, interval, summary }: { rows: Row[]; inter
   const exact = (name: string, field: "min" | "max" | "count" | "resets"): Column<Row> => ({ name, of: row => textOf(row[field]), figure: true, extra: true });
   const hasResets = rows.some(row => numberOf(row.resets));
   const details = [exact("Minimum", "min"), exact("Maximum", "max"), exact("Readings", "count"), ...(hasResets ? [exact("Resets", "resets")] : [])];
+  if (rows.some(row => row.estimated)) details.unshift({ name: "Estimated", of: row => (row.estimated ? "yes" : "") });
   const columns = columnsOf(shown, time => intervalLabel(interval, time), [{ name: summaries[summary], of: computed, figure: true }]);
   return (
     <>

@@ -2,10 +2,12 @@
 //!
 //! `scope` determines the resources whose containers are read, `pages` fetches those containers from one shard after
 //! another, `series` reads one container to its end, and `rows` turns its readings into the rows of the response.
+//! `counters` reads around the period for `consumption`.
 //! `live` repeats the query for consecutive windows of the feed.
 //!
 //! Invariant: a response is either complete or fails. Memory holds one page, and the rows that are not per container.
 
+mod counters;
 mod live;
 mod newest;
 mod pages;

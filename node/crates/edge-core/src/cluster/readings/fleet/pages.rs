@@ -18,6 +18,8 @@ use tokio::time::Instant;
 const ROOTS_PER_REQUEST: usize = 256;
 /// Size of a container's first page, in bytes.
 const FIRST_PAGE_BYTES: u32 = 256 << 10;
+/// Size of a first page of which only the start may be needed, in bytes.
+const MARGIN_BYTES: u32 = 16 << 10;
 
 /// A container with the first page of its selected instances.
 pub(super) struct Container {
@@ -81,6 +83,17 @@ impl Pages {
             }
             RowSelection::Gauges { extremes_ms, within_ms } => {
                 select_newest(if extremes_ms.is_some() { 16 } else { 1 }, *within_ms);
+            }
+            RowSelection::Summaries { columns, .. } | RowSelection::Combined { columns, .. }
+                if columns.contains(&Column::Consumption) =>
+            {
+                // A container without readings in the period has consumption if it has readings on both sides.
+                let margin = ReadingsQuery { octets_max: MARGIN_BYTES, ..ReadingsQuery::default() };
+                if until.is_some() {
+                    query.measured = Some((&ReadingsQuery { since, ..margin.clone() }).into());
+                }
+                let preceding = ReadingsQuery { until: since, order: ReadingsOrder::NewestFirst, ..margin };
+                query.preceding = since.map(|_| (&preceding).into());
             }
             RowSelection::Summaries { columns, .. } | RowSelection::Combined { columns, .. } => {
                 let preceding = ReadingsQuery { since: None, until: since, ..newest_two };

@@ -2,28 +2,33 @@
 
 use super::{
     super::merge::Run,
-    Requester,
+    PART_ROWS, Requester,
+    counters::Counters,
     newest::Newest,
     pages::Container,
     series::{Bases, Series},
 };
-use banyan_codec::internal::Footprint;
+use banyan_codec::internal::{Consumption, Footprint, Usages};
 use banyan_codec::readings::{
-    Combined, Combiner, Deletion, FleetRows, Reading, Totalizer, stored_for_writer,
+    Column, Combination, Combined, Combiner, Deletion, FleetRows, Interval, Reading, Totalizer, Totals,
+    stored_for_writer,
 };
 use banyan_http::handler::{FleetSelection, RowSelection, Selection};
 use banyan_model::{
     Refusal, ResponsePrimitive, StatusCode, Timestamp, query::fleet, readings::MeasuredInstance,
 };
-use std::{ops::Range, vec};
+use std::{mem, ops::Range, vec};
 
 /// Maximum number of rows that are held in memory until their container or the whole query is complete.
 const BUFFERED_ROWS_MAX: usize = 200_000;
+pub(super) const FEWER_INTERVALS: &str = "select names, a shorter period or longer intervals";
 
 pub(super) struct Rows {
     requester: Requester,
     selection: Selection,
     aggregate: Aggregate,
+    /// The interval, if the query has the column `consumption`.
+    consumption: Option<Interval>,
     /// The name and the unread part of the current container.
     open: Option<(String, Unread)>,
     /// The unsent result of the combiner.
@@ -35,13 +40,20 @@ enum Aggregate {
     Newest(Newest),
     Gauges { newest: Newest, count: usize },
     Totals(Totalizer),
-    Combined(Combiner),
+    Combined { combiner: Combiner, combination: Combination, usages: Usages },
     Arrived(Range<Timestamp>),
 }
 
 enum Unread {
     Measured(Box<(Series, Option<Bases>)>),
-    Arrived { events: vec::IntoIter<FleetRows>, instances: vec::IntoIter<MeasuredInstance> },
+    /// With the totals that wait for their consumption.
+    Counters(Box<Counters>, Vec<Totals>),
+    /// The unsent totals of a container that was read to its end, and their size in bytes.
+    Totals(vec::IntoIter<Totals>, usize),
+    Arrived {
+        events: vec::IntoIter<FleetRows>,
+        instances: vec::IntoIter<MeasuredInstance>,
+    },
 }
 
 impl Rows {
@@ -51,6 +63,13 @@ impl Rows {
             RowSelection::Combined { interval, .. } => Some(interval),
             _ => None,
         };
+        let consumption = match &selection.rows {
+            RowSelection::Summaries { interval, columns }
+            | RowSelection::Combined { interval, columns, .. } => {
+                columns.contains(&Column::Consumption).then_some(*interval)
+            }
+            _ => None,
+        };
         let aggregate = match selection.rows {
             RowSelection::All | RowSelection::Live(_) => Aggregate::None,
             RowSelection::Newest { count, .. } => Aggregate::Newest(Newest::new(count, None)),
@@ -58,15 +77,18 @@ impl Rows {
                 Aggregate::Gauges { newest: Newest::new(1, extremes_ms), count: 0 }
             }
             RowSelection::Summaries { interval, .. } => Aggregate::Totals(Totalizer::new(interval)),
-            RowSelection::Combined { interval, combination, .. } => {
-                Aggregate::Combined(Combiner::new(combination, interval))
-            }
+            RowSelection::Combined { interval, combination, .. } => Aggregate::Combined {
+                combiner: Combiner::new(combination, interval),
+                combination,
+                usages: Usages::default(),
+            },
             RowSelection::Arrived(window) => Aggregate::Arrived(window),
         };
         Rows {
             requester,
             selection: Selection { every, ..selection.readings },
             aggregate,
+            consumption,
             open: None,
             combined: vec::IntoIter::default(),
         }
@@ -102,11 +124,21 @@ impl Rows {
                 Series::new(&self.requester, &path, selection, page)
             };
             let is_reverse = matches!(self.aggregate, Aggregate::Newest(_) | Aggregate::Gauges { .. });
-            let bases = preceding.map(|page| Bases::new(series(None, since, true, page)));
-            let mut series = series(since, self.selection.until, is_reverse, page);
+            let preceding = preceding.map(|page| series(None, since, true, page));
+            let until = self.selection.until;
+            let mut series = series(since, until.filter(|_| self.consumption.is_none()), is_reverse, page);
             series.is_disjoint = is_disjoint;
             series.name_times = name_times;
-            Unread::Measured(Box::new((series, bases)))
+            match self.consumption {
+                Some(interval) => {
+                    let consumption = Consumption::new(interval, since, until, BUFFERED_ROWS_MAX);
+                    Unread::Counters(
+                        Box::new(Counters::new(consumption, series, preceding, until)),
+                        Vec::new(),
+                    )
+                }
+                None => Unread::Measured(Box::new((series, preceding.map(Bases::new)))),
+            }
         };
         self.open = Some((label, unread));
     }
@@ -132,6 +164,30 @@ impl Rows {
                 self.aggregate.check_size()?;
                 added
             }
+            Unread::Counters(counters, totals) => {
+                let (bases, readings) = counters.next().await?;
+                let usages = counters.finish()?;
+                let is_last = usages.is_some();
+                totals.extend(self.aggregate.summarize(bases, vec![Run::Readings(readings)], is_last));
+                match (usages, &mut self.aggregate) {
+                    (None, _) => {}
+                    (Some(own), Aggregate::Combined { usages, combination, .. }) => {
+                        usages.combine(own, *combination)
+                    }
+                    (Some(own), _) => own.join_totals(totals),
+                }
+                check_rows(totals.len(), FEWER_INTERVALS)?;
+                self.aggregate.check_size()?;
+                if is_last {
+                    let bytes = totals.footprint();
+                    unread = Unread::Totals(mem::take(totals).into_iter(), bytes);
+                }
+                (None, false)
+            }
+            Unread::Totals(unsent, _) => {
+                let totals = unsent.by_ref().take(PART_ROWS).collect();
+                (Some(FleetRows::Totals { container: container.clone(), totals }), unsent.len() == 0)
+            }
         };
         self.open = (!is_done).then_some((container, unread));
         let count = rows.as_ref().map_or(0, FleetRows::count);
@@ -141,8 +197,14 @@ impl Rows {
 
     /// Returns the next `count` rows that depend on all containers, and `None` after the last one.
     pub(super) fn next_combined(&mut self, count: usize) -> Option<FleetRows> {
-        if let Aggregate::Combined(combiner) = std::mem::replace(&mut self.aggregate, Aggregate::None) {
-            self.combined = combiner.finish().into_iter();
+        if let Aggregate::Combined { combiner, combination, usages } =
+            mem::replace(&mut self.aggregate, Aggregate::None)
+        {
+            let mut rows = combiner.finish();
+            if self.consumption.is_some() {
+                usages.join_combined(&mut rows, combination);
+            }
+            self.combined = rows.into_iter();
         }
         (self.combined.len() > 0).then(|| FleetRows::Combined(self.combined.by_ref().take(count).collect()))
     }
@@ -154,11 +216,18 @@ impl Footprint for Rows {
             Aggregate::None | Aggregate::Arrived(_) => 0,
             Aggregate::Newest(newest) | Aggregate::Gauges { newest, .. } => newest.footprint(),
             Aggregate::Totals(totalizer) => totalizer.footprint(),
-            Aggregate::Combined(combiner) => combiner.footprint(),
+            Aggregate::Combined { combiner, usages, .. } => combiner.footprint() + usages.footprint(),
         };
-        let Some((_, Unread::Measured(measured))) = &self.open else { return aggregate };
-        let (series, bases) = &**measured;
-        aggregate + series.footprint() + bases.as_ref().map_or(0, Bases::footprint)
+        let unread = match self.open.as_ref().map(|(_, unread)| unread) {
+            Some(Unread::Measured(measured)) => {
+                let (series, bases) = &**measured;
+                series.footprint() + bases.as_ref().map_or(0, Bases::footprint)
+            }
+            Some(Unread::Counters(counters, totals)) => counters.footprint() + totals.footprint(),
+            Some(Unread::Totals(_, bytes)) => *bytes,
+            Some(Unread::Arrived { .. }) | None => 0,
+        };
+        aggregate + unread
     }
 }
 
@@ -191,6 +260,15 @@ impl Aggregate {
                 *count += gauges.len();
                 (Some(FleetRows::Gauges { container, gauges }), true)
             }
+            Aggregate::Totals(_) | Aggregate::Combined { .. } => {
+                (Some(FleetRows::Totals { container, totals: self.summarize(bases, runs, is_last) }), is_last)
+            }
+        }
+    }
+
+    /// Adds readings to the summaries. Returns the rows of the current container that they complete.
+    fn summarize(&mut self, bases: Vec<Reading>, runs: Vec<Run>, is_last: bool) -> Vec<Totals> {
+        match self {
             Aggregate::Totals(totalizer) => {
                 bases.into_iter().for_each(|reading| totalizer.precede(reading));
                 let mut totals: Vec<_> =
@@ -198,9 +276,9 @@ impl Aggregate {
                 if is_last {
                     totals.extend(totalizer.end_container());
                 }
-                (Some(FleetRows::Totals { container, totals }), is_last)
+                totals
             }
-            Aggregate::Combined(combiner) => {
+            Aggregate::Combined { combiner, .. } => {
                 bases.iter().for_each(|reading| combiner.precede(reading));
                 for run in &runs {
                     match run {
@@ -211,8 +289,9 @@ impl Aggregate {
                 if is_last {
                     combiner.end_container();
                 }
-                (None, is_last)
+                Vec::new()
             }
+            _ => Vec::new(),
         }
     }
 
@@ -220,19 +299,24 @@ impl Aggregate {
         let (count, remedy) = match self {
             Aggregate::Newest(newest) => (newest.len(), "select names, or fewer readings of each"),
             Aggregate::Gauges { newest, count } => (newest.len() + count, "select names or containers"),
-            Aggregate::Combined(combiner) => {
-                (combiner.row_count(), "select names, a shorter period or longer intervals")
+            Aggregate::Combined { combiner, usages, .. } => {
+                (combiner.row_count().max(usages.row_count()), FEWER_INTERVALS)
             }
             _ => return Ok(()),
         };
-        if count <= BUFFERED_ROWS_MAX {
-            return Ok(());
-        }
-        Err(Refusal::new(
-            StatusCode::BadRequest,
-            format!("the result has more than {BUFFERED_ROWS_MAX} rows; {remedy}"),
-        ))
+        check_rows(count, remedy)
     }
+}
+
+fn check_rows(count: usize, remedy: &str) -> Result<(), Refusal> {
+    if count <= BUFFERED_ROWS_MAX { Ok(()) } else { Err(too_many_rows(remedy)) }
+}
+
+pub(super) fn too_many_rows(remedy: &str) -> Refusal {
+    Refusal::new(
+        StatusCode::BadRequest,
+        format!("the result has more than {BUFFERED_ROWS_MAX} rows; {remedy}"),
+    )
 }
 
 /// Returns the rows of an instance in the feed. No names stand for all names.

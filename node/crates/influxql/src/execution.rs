@@ -1,0 +1,121 @@
+//! Runs one statement on the rows of fleet queries.
+
+use crate::{Budget, Database, Error, Response, Statement, select::Selection, show::Listing, syntax::Kind};
+use banyan_codec::readings::{FleetRows, Interval};
+use banyan_model::Timestamp;
+
+/// A fleet query that a statement needs.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Scan {
+    /// The containers.
+    pub pattern: String,
+    /// The names of the readings; empty for all.
+    pub names: Vec<String>,
+    /// The inclusive start of the period.
+    pub since: Option<Timestamp>,
+    /// The exclusive end of the period.
+    pub until: Option<Timestamp>,
+    /// The rows.
+    pub kind: ScanKind,
+}
+
+/// The rows of a [`Scan`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ScanKind {
+    /// All readings.
+    Readings,
+    /// The newest reading of each container and name.
+    Newest,
+    /// Summaries with the column `consumption`.
+    Consumption(Interval),
+}
+
+/// A statement and what it has collected.
+pub struct Execution {
+    database: Database,
+    state: State,
+    has_rows: bool,
+}
+
+enum State {
+    Select(Box<Selection>),
+    Show(Box<Listing>),
+}
+
+impl Execution {
+    /// Plans a statement other than `CREATE DATABASE`.
+    ///
+    /// # Errors
+    /// The statement needs a database, or has a function or a combination that is not supported.
+    pub fn new(statement: Statement, database: Option<Database>) -> Result<Execution, Error> {
+        let state = match statement.kind {
+            Kind::Select(select) => State::Select(Selection::new(*select)?.into()),
+            Kind::Show(show) => State::Show(Listing::new(*show)?.into()),
+            Kind::CreateDatabase => return Err(Error::invalid("CREATE DATABASE has no result")),
+        };
+        let database = match &state {
+            State::Show(listing) if listing.lists_databases() => Database::everything(),
+            _ => database.ok_or_else(|| Error::invalid("database name required"))?,
+        };
+        Ok(Execution { database, state, has_rows: false })
+    }
+
+    /// Returns the database that the statement reads.
+    pub fn database(&self) -> &Database {
+        &self.database
+    }
+
+    /// Returns the fleet queries whose rows [`Execution::add`] needs.
+    pub fn scans(&self) -> Vec<Scan> {
+        match &self.state {
+            State::Select(selection) => selection.scans(&self.database),
+            State::Show(listing) => listing.scans(&self.database),
+        }
+    }
+
+    /// Returns true once the database has had rows, which shows that it exists.
+    pub fn has_rows(&self) -> bool {
+        self.has_rows
+    }
+
+    /// Adds the next rows of a scan.
+    ///
+    /// # Errors
+    /// A limit is exceeded.
+    pub fn add(&mut self, rows: &FleetRows, budget: &mut Budget) -> Result<(), Error> {
+        budget.count_readings(rows.count())?;
+        let database = &self.database;
+        let (FleetRows::Readings { container, .. } | FleetRows::Totals { container, .. }) = rows else {
+            return Ok(());
+        };
+        if !database.contains(container) {
+            return Ok(());
+        }
+        self.has_rows = true;
+        match (&mut self.state, rows) {
+            (State::Select(selection), FleetRows::Readings { readings, .. }) => {
+                selection.add_readings(database, container, readings, budget)
+            }
+            (State::Select(selection), FleetRows::Totals { totals, .. }) => {
+                selection.add_consumption(database, container, totals, budget)
+            }
+            (State::Show(listing), FleetRows::Readings { readings, .. }) => {
+                listing.add(database, container, readings, budget)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Adds the result to a response. Afterwards, only the response is charged to the budget.
+    ///
+    /// # Errors
+    /// A limit is exceeded, or a function got no value of its type. The response is then unchanged.
+    pub fn finish(self, response: &mut Response, budget: &mut Budget) -> Result<(), Error> {
+        response.add_result(|response| match self.state {
+            State::Select(selection) => selection.finish(response, budget),
+            State::Show(listing) => listing.finish(response, budget),
+        })?;
+        budget.release(budget.bytes().saturating_sub(response.len()));
+        Ok(())
+    }
+}
