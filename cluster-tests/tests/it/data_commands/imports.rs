@@ -166,6 +166,10 @@ fn a_large_file_is_imported_in_parts_and_only_once() {
         let listed = trial.prints("ls -l a/c -o jsonl", "");
         assert!(listed.contains("\"count\":2"), "{listed}");
         assert_eq!(trial.prints("get a/c -o csv", "").lines().count(), 12_001);
+        for output in ["table", "json", "jsonl", "raw"] {
+            let report = trial.reports(&format!("get a/c --until 2025-04-01 -o {output}"), "");
+            assert!(report.contains("showing only the newest 10 rows"), "{output}: {report}");
+        }
 
         let days = "get a/c --every 1d --zone Europe/Berlin --columns increase --since 2025-03-29 --until 2025-04-01 -o csv";
         let days = trial.prints(days, "");
