@@ -108,7 +108,12 @@ impl Interval {
         match self.length {
             // Short intervals keep their length, so the two passes through a repeated hour stay apart.
             Length::Millis(length) if length <= HOUR || length % HOUR != 0 => {
-                Timestamp(time.0 - (local - self.origin).rem_euclid(length))
+                let start = Timestamp(time.0 - (local - self.origin).rem_euclid(length));
+                if self.zone.is_fixed() || HOUR % length == 0 {
+                    start
+                } else {
+                    self.begin_across_change(start, time)
+                }
             }
             Length::Millis(length) => self.zone.earliest(local - (local - self.origin).rem_euclid(length)),
             Length::Months(length) => {
@@ -119,6 +124,17 @@ impl Interval {
                 begin.map_or(Timestamp::FIRST, |begin| self.zone.earliest(begin.0))
             }
         }
+    }
+
+    /// Returns `start`, unless the clocks change between it and `time`. The interval in progress at a change continues until
+    /// the next boundary, which keeps the intervals in order.
+    fn begin_across_change(self, start: Timestamp, time: Timestamp) -> Timestamp {
+        let offset = |millis: i64| self.zone.local(Timestamp(millis)) - millis;
+        let current = offset(time.0);
+        if offset(start.0) == current {
+            return start;
+        }
+        self.begin(Timestamp(first_failure(start.0, time.0, |millis| offset(millis) != current) - 1))
     }
 
     /// Returns the end of the interval that contains `time`.
@@ -134,12 +150,7 @@ impl Interval {
             return Timestamp(usual);
         }
         // The month is shorter, or the clocks change. No change has exceeded a day.
-        let (mut inside, mut outside) = (time.0, usual.max(time.0) + 2 * DAY);
-        while outside - inside > 1 {
-            let middle = inside.midpoint(outside);
-            *(if is_inside(middle) { &mut inside } else { &mut outside }) = middle;
-        }
-        Timestamp(outside)
+        Timestamp(first_failure(time.0, usual.max(time.0) + 2 * DAY, is_inside))
     }
 
     /// Removes and returns the leading samples that are in the interval from `start`. None may be before that interval.
@@ -153,6 +164,15 @@ impl Interval {
         };
         samples.split_off(..count).unwrap_or_default()
     }
+}
+
+/// Returns the point at which a condition that holds at `from` and fails at `to` stops holding.
+fn first_failure(mut from: i64, mut to: i64, holds: impl Fn(i64) -> bool) -> i64 {
+    while to - from > 1 {
+        let middle = from.midpoint(to);
+        *(if holds(middle) { &mut from } else { &mut to }) = middle;
+    }
+    to
 }
 
 impl Footprint for Summarizer {

@@ -65,3 +65,19 @@ fn intervals_follow_the_local_clock() {
     assert_eq!(counts("P1M"), ["2025-09-30T22:00:00Z 26"]);
     assert!(totals("1h", "Asia/Kolkata", 0, &rows)[0].starts_with("2025-10-25T21:30:00Z"));
 }
+
+#[test]
+fn intervals_stay_in_order_when_the_clocks_change() {
+    let zone = TimeZone::parse("America/New_York").expect("a zone");
+    for (every, day) in
+        ["25m", "45m", "90m", "150m"].into_iter().flat_map(|every| [(every, "03-10"), (every, "11-03")])
+    {
+        let interval = duration(every).and_then(Interval::new).expect("an interval").in_zone(zone);
+        let midnight = Timestamp::parse(&format!("2024-{day}T00:00:00Z")).expect("a time");
+        let times = (0..24 * 12).map(|step| Timestamp(midnight.0 + step * 300_000));
+        let starts: Vec<_> = times.map(|time| (time, interval.begin(time))).collect();
+        // An interval starts at the first time that belongs to it.
+        let is_consistent = |pair: &[(Timestamp, Timestamp)]| [pair[0].1, pair[1].0].contains(&pair[1].1);
+        assert!(starts.windows(2).all(is_consistent), "{every} on {day}");
+    }
+}

@@ -31,7 +31,8 @@ pub(super) struct Groups {
     pub(super) tag_keys: BTreeMap<String, BTreeSet<String>>,
     /// For each input, whether it has had a number, and whether it has had another value.
     pub(super) kinds: BTreeMap<usize, (bool, bool)>,
-    /// The window that was used last.
+    /// The start of the window that was used last, and times that are known to be in it.
+    window_start: i64,
     window: Range<i64>,
 }
 
@@ -111,7 +112,7 @@ impl Groups {
         }
         if !self.window.contains(&time) {
             let end = banyan_codec::internal::interval_end(query.interval, Timestamp(time));
-            self.window = query.interval.begin(Timestamp(time)).0..end.0;
+            (self.window_start, self.window) = (query.interval.begin(Timestamp(time)).0, time..end.0);
         }
         for (index, input) in query.plan.inputs.iter().enumerate() {
             let Some((aggregate, value)) = input.aggregate.zip(point.field(query.input_fields[index])) else {
@@ -129,7 +130,7 @@ impl Groups {
                 };
                 (number, *has_number) = (own, true);
             }
-            match group.windows[index].entry(self.window.start) {
+            match group.windows[index].entry(self.window_start) {
                 Entry::Vacant(entry) => {
                     budget.charge(
                         WINDOW_BYTES + entry.insert(aggregate.start(time, value, number)).heap_bytes(),
