@@ -66,17 +66,23 @@ impl Disk {
     /// # Errors
     /// There is no C compiler, or `work` cannot be written.
     pub fn new(dir: &Path, work: &Path) -> Result<Disk, String> {
+        let name = dir.file_name().unwrap_or_default();
+        Disk::named(&name.to_string_lossy(), Path::new(name), work)
+            .map(|disk| Disk { folder: dir.to_owned(), ..disk })
+    }
+
+    /// Like [`Disk::new`], for a directory that several processes share. `dir` is relative to `work`.
+    pub(crate) fn named(name: &str, dir: &Path, work: &Path) -> Result<Disk, String> {
         let text = |error: std::io::Error| format!("{}: {error}", work.display());
         let shim = compile_shim(work)?;
-        let name = dir.file_name().unwrap_or_default().to_string_lossy();
         let path = work.join(format!("{name}.disk"));
         let control = File::options().read(true).write(true).create(true).truncate(true).open(&path);
         let control = control.map_err(text)?;
         control.set_len(SIZE).map_err(text)?;
-        let mut below = fs::canonicalize(work).map_err(text)?.join(dir.file_name().unwrap_or_default());
+        let mut below = fs::canonicalize(work).map_err(text)?.join(dir);
         below.push("");
         control.write_all_at(below.as_os_str().as_bytes(), FOLDER_AT).map_err(text)?;
-        Ok(Disk { shim, folder: dir.to_owned(), path, control })
+        Ok(Disk { shim, folder: work.join(dir), path, control })
     }
 
     /// Enables power cuts from the process's next start: overwritten data is saved until the next sync.

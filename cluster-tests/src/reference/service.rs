@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use banyan_testkit::wait::eventually;
 
@@ -28,7 +29,6 @@ pub struct Service {
     role: &'static str,
     directory: PathBuf,
     logs: PathBuf,
-    /// Only the shim's clock is used.
     shim: Disk,
     process: Option<Process>,
 }
@@ -42,6 +42,7 @@ impl Service {
         directory: &Path,
         logs: &Path,
     ) -> Service {
+        let below = directory.strip_prefix(logs).expect("the settings are below the logs");
         Service {
             host: host.to_owned(),
             binaries: binaries.clone(),
@@ -50,7 +51,7 @@ impl Service {
             role,
             directory: directory.to_owned(),
             logs: logs.to_owned(),
-            shim: Disk::new(&logs.join(format!("{role}-{host}")), logs).expect("the shim compiles"),
+            shim: Disk::named(&format!("{role}-{host}"), below, logs).expect("the shim compiles"),
             process: None,
         }
     }
@@ -111,6 +112,11 @@ impl Service {
     /// Sets the skew of the wall clock, immediately and for later starts; negative: behind.
     pub fn set_clock_ahead(&self, seconds: i64) {
         self.shim.set_clock_ahead(seconds);
+    }
+
+    /// Makes every sync of the service's data take this much longer.
+    pub fn delay_syncs(&self, delay: Duration) {
+        self.shim.delay_syncs(delay);
     }
 
     /// Returns the process ID, unless the service is stopped.

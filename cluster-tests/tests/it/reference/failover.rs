@@ -244,6 +244,30 @@ fn a_planned_move_under_load_loses_no_acknowledged_write() {
     });
 }
 
+/// A report that is still in an edge would be lost if the cluster were demoted before it is stored.
+#[test]
+#[ignore = "extended: backup"]
+fn a_device_report_in_the_backlog_of_an_edge_is_not_acknowledged() {
+    beside(LIMIT, || async {
+        let site = production(None).await;
+        site.ctl("device add box --protocol tr069 --out box.password");
+        let delay_syncs = |delay| site.nodes.iter().for_each(|node| node.delay_syncs(delay));
+        let operator = site.administrator();
+
+        // The first report of a device takes many writes.
+        delay_syncs(Duration::from_secs(2));
+        let is_acknowledged = send(&site, "tr069", 1).await;
+        delay_syncs(Duration::ZERO);
+        assert!(!is_acknowledged);
+
+        // The session has reached its end, because its report is stored without another one.
+        forwarding::wait_for_status(&operator, "/m2m/scls/box/mgmtObjs/deviceInfo", 200).await;
+        assert!(send(&site, "tr069", 2).await);
+        let info = operator.get("/m2m/scls/box/mgmtObjs/deviceInfo").await.expect(200).json();
+        assert_eq!(info["etsiDeviceInfo"]["softwareVersion"], "2");
+    });
+}
+
 #[test]
 #[ignore = "extended: backup"]
 fn a_restore_needs_the_key_of_its_time_unless_its_loss_is_accepted() {

@@ -15,7 +15,7 @@ use crate::{
         presets::PresetRound,
         trace::Trace,
         try_later,
-        writer::DeviceReport,
+        writer::{DeviceReport, Unstored},
     },
     config,
     server::service::Devices,
@@ -416,7 +416,7 @@ impl Devices {
     }
 
     /// Stores the data that the device reported.
-    async fn end_dm(&self, scl: &Scl, open: &OpenSession) -> Result<(), String> {
+    async fn end_dm(&self, scl: &Scl, open: &OpenSession) -> Result<(), Unstored> {
         let Some((state, work)) = &open.work else { return Ok(()) };
         let parameters = state.objects.iter().map(|object| {
             let values = work.parameters_of(&object.original);

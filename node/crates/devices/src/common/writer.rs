@@ -68,6 +68,14 @@ impl From<DeviceReport> for SessionReport {
     }
 }
 
+/// The reason why a report is not in the tree.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Unstored {
+    /// The report, or a newer one that has replaced it, is still in this edge.
+    Queued,
+    Failed(String),
+}
+
 /// Queues device reports and writes them to the tree.
 pub(crate) struct ReportWriter {
     client: Client,
@@ -96,18 +104,18 @@ impl ReportWriter {
         self.newest.lock().len() >= WAITING_MAX
     }
 
-    /// Writes a report. Returns on completion or after `wait_max`; the write then continues in the background, even if
-    /// the device disconnects.
+    /// Writes a report. After `wait_max`, the write continues in the background, even if the device disconnects, so that
+    /// the repeated session has less to store.
     ///
     /// # Errors
-    /// The cluster cannot store the report now, so the device must repeat its session. A report that can never be stored is
-    /// only logged, because a device may postpone its commands until a session succeeds.
+    /// The report is not stored yet, so it must not be acknowledged. A report that can never be stored is only
+    /// logged, because a device may postpone its commands until a session succeeds.
     pub(crate) async fn write(
         self: &Arc<ReportWriter>,
         scl: Scl,
         news: impl Into<SessionReport>,
         wait_max: Duration,
-    ) -> Result<(), String> {
+    ) -> Result<(), Unstored> {
         let news = news.into();
         let statement = &news.statement;
         if news.is_empty() {
@@ -123,11 +131,14 @@ impl ReportWriter {
         self.newest.lock().insert(statement.device.clone(), number);
         let writer = Arc::clone(self);
         let task = tokio::spawn(async move { writer.write_in_turn(&scl, &news, number).await });
-        // The task logs its own result.
-        timeout(wait_max, task).await.ok().and_then(Result::ok).unwrap_or(Ok(()))
+        match timeout(wait_max, task).await {
+            Ok(Ok(result)) => result,
+            Ok(Err(error)) => Err(Unstored::Failed(error.to_string())),
+            Err(_) => Err(Unstored::Queued),
+        }
     }
 
-    async fn write_in_turn(&self, scl: &Scl, news: &SessionReport, number: u64) -> Result<(), String> {
+    async fn write_in_turn(&self, scl: &Scl, news: &SessionReport, number: u64) -> Result<(), Unstored> {
         // The semaphore is never closed.
         let _permit = self.permits.acquire().await;
         let statement = &news.statement;
@@ -135,7 +146,7 @@ impl ReportWriter {
         let is_newest = || self.newest.lock().get(device) == Some(&number);
         if !is_newest() {
             // A newer report has superseded this one.
-            return Ok(());
+            return Err(Unstored::Queued);
         }
         let tree = TreeClient::new(&self.client, scl, Instant::now() + WRITE_TIMEOUT);
         let result = tree.write_all(news).await;
@@ -148,7 +159,7 @@ impl ReportWriter {
                 self.metrics.sessions.unstored.inc();
                 warn!(%device, why, "failed to store a device report");
                 if tree.has_temporary_failure() {
-                    return Err(why);
+                    return Err(Unstored::Failed(why));
                 }
             }
         }
@@ -232,7 +243,7 @@ mod tests {
                 parameters: Vec::new(),
                 described_software,
             };
-            writer.write(scl.clone(), statement, Duration::ZERO).await.expect("the report is queued");
+            assert_eq!(writer.write(scl.clone(), statement, Duration::ZERO).await, Err(Unstored::Queued));
             assert_eq!(is_known(), known_after);
         }
         drop(all_permits);

@@ -8,7 +8,10 @@ use super::{
     record::{Record, Setup, State},
     requester::{Requester, SessionError},
 };
-use crate::common::{trace::Trace, writer::DeviceReport};
+use crate::common::{
+    trace::Trace,
+    writer::{DeviceReport, Unstored},
+};
 use banyan_management::{
     edit::Outcome,
     lwm2m::{Entry, ResourcePath, objects},
@@ -197,7 +200,12 @@ impl<'a> Lwm2mSession<'a> {
         let description = statement.objects.clone();
         let stored =
             self.server.writer.write(self.server.scl.clone(), statement, self.server.results.timeout);
-        stored.await.map_err(SessionError::Tree)?;
+        match stored.await {
+            // The edge has read the description, so nothing is acknowledged. The device may sleep for a long time after
+            // this session, which must therefore go on to start its observations.
+            Ok(()) | Err(Unstored::Queued) => {}
+            Err(Unstored::Failed(why)) => return Err(SessionError::Tree(why)),
+        }
         self.server.tree().add_commands(path, &COMMANDS).await.map_err(SessionError::Tree)?;
         Ok(description)
     }
