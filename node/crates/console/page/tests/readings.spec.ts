@@ -86,6 +86,19 @@ test("daily consumption follows local days across a daylight-saving change", asy
   await expect(column("Sum")).toHaveText(["7.1"]);
 });
 
+test("numbers in text are plotted, and counts say when they leave out series", async ({ page }) => {
+  const water = await createContainer("texts", "water");
+  await store(water, [1, 2, 3].map(hour => ({ time: `2026-01-05T0${hour}:00:00Z`, m3: `617.${hour}` })));
+  await open(page, `/tree${water}`);
+  await expect(plot(page, "m3: 3 readings")).toBeVisible();
+
+  const wide = await createContainer("wide", "meters");
+  await store(wide, Array.from({ length: 1200 }, (_, index) => ({ n: `s${index}`, t: 1767607200, v: index })));
+  await open(page, `/tree${wide}`);
+  await expect(page.getByText("of at least 1,000 numeric series")).toBeVisible();
+  await expect(page.getByRole("heading", { name: "More than 1,000 readings" })).toBeVisible();
+});
+
 test("new content appears live, and the table keeps digits and text as they were sent", async ({ page }) => {
   const container = await createContainer("lab", "samples");
   await open(page, `/tree${container}`);

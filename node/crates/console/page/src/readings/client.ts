@@ -90,6 +90,12 @@ export function numberOf(field: Row["value"]): number | undefined {
   return Number.isFinite(number) ? number : undefined;
 }
 
+/** Like `numberOf`, but also for text such as "617.4", which summaries count as a number. */
+export const plottedNumberOf = (field: Row["value"]): number | undefined =>
+  numberOf(typeof field === "string" && DECIMAL.test(field) ? { digits: field } : field);
+
+const DECIMAL = /^\s*[+-]?(\d+\.?\d*|\.\d+)(e[+-]?\d+)?\s*$/i;
+
 /** Returns a field exactly as it was sent. */
 export const textOf = (field: Row["value"]): string => (typeof field === "object" ? field.digits : String(field ?? ""));
 

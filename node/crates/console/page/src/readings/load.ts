@@ -47,6 +47,8 @@ export interface RangeData {
   rawQuery: string;
   readingsCount: number;
   numericCount: number;
+  /** True if the range has further series, which neither count includes. */
+  hasMoreSeries: boolean;
   plotted: Series[];
   /** The readings of the plotted series, or their summaries if there is an `interval`. */
   rows: Row[];
@@ -79,7 +81,7 @@ export async function load(source: Source, selection: Selection, signal: AbortSi
   const since = barInterval && selection.range !== "custom" ? startOf(barInterval, first.time) : start;
   const period = { since: new Date(since).toISOString(), until };
 
-  const totals = await rowsOf(queryOf(names, { ...period, every: WHOLE_RANGE, limit: `${SERIES_MAX}` }));
+  const { rows: totals, next: moreSeries } = await fetchRows(source, queryOf(names, { ...period, every: WHOLE_RANGE, limit: `${SERIES_MAX}` }), signal);
   const numeric = distinct(totals.filter(row => row.mean && isSelected(row)));
   // A constant series, such as the number of a meter, is plotted last.
   const changing = new Set(totals.filter(({ min, max }) => numberOf(min) !== numberOf(max)).map(seriesKey));
@@ -98,6 +100,7 @@ export async function load(source: Source, selection: Selection, signal: AbortSi
       rawQuery: queryOf(names, period).toString(),
       readingsCount: readingsIn(totals),
       numericCount: numeric.length,
+      hasMoreSeries: !!moreSeries,
       plotted,
       ...part,
       rows: (part.rows ?? []).filter(row => keys.has(seriesKey(row))),

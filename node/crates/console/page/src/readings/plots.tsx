@@ -5,7 +5,7 @@ import { count, many } from "../parts";
 import { Plot } from "../plot/plot";
 import type { Point } from "../plot/points";
 import { rounded } from "../rounding";
-import { type Row, numberOf, seriesKey } from "./client";
+import { type Row, numberOf, plottedNumberOf, seriesKey } from "./client";
 import type { RangeData } from "./load";
 import { type Selection, type Summary, summaries } from "./selection";
 
@@ -13,7 +13,7 @@ export function Plots({ range, selection }: { range: RangeData; selection: Selec
   const label = useContext(ReadingLabel);
   // The view renders twice a second, but the plots change only with their data.
   return useMemo(() => {
-    const { plotted, rows, interval, numericCount, notice } = range;
+    const { plotted, rows, interval, numericCount, hasMoreSeries, notice } = range;
     if (notice) return <p class="notice">{notice}</p>;
     const { summary, since, until } = selection;
     const hasBars = summary !== "mean";
@@ -53,7 +53,8 @@ export function Plots({ range, selection }: { range: RangeData; selection: Selec
         </div>
         {numericCount > plotted.length && (
           <p class="none">
-            The plots show {plotted.length} of {count(numericCount)} numeric series. Choose a series to see another one.
+            The plots show {plotted.length} of {hasMoreSeries && "at least "}
+            {count(numericCount)} numeric series. Choose a series to see another one.
           </p>
         )}
       </>
@@ -62,7 +63,7 @@ export function Plots({ range, selection }: { range: RangeData; selection: Selec
 }
 
 function pointOf(row: Row, summary: Summary): Point | undefined {
-  const value = numberOf(row.value ?? row[summary]);
+  const value = plottedNumberOf(row.value ?? row[summary]);
   if (value === undefined) return undefined;
   const min = numberOf(row.min);
   const max = numberOf(row.max);

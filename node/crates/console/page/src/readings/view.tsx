@@ -101,7 +101,7 @@ function RangeContents({ source, range, selection }: { source: Source; range: Ra
     <>
       <Plots range={range} selection={selection} />
       <div class="bar table-heading">
-        <h2>{interval ? many(range.rows.length, "summary", "summaries") : many(range.readingsCount, "reading")}</h2>
+        <h2>{interval ? many(range.rows.length, "summary", "summaries") : `${range.hasMoreSeries ? "More than " : ""}${many(range.readingsCount, "reading")}`}</h2>
         <span class="quiet">Times are in {localZone()}.</span>
         <Downloads source={source} query={(interval && range.summaryQuery) || range.rawQuery} />
       </div>
