@@ -93,7 +93,7 @@ impl Condition {
 }
 
 impl Test {
-    fn holds_for_text(&self, text: &str) -> bool {
+    pub(crate) fn holds_for_text(&self, text: &str) -> bool {
         matches!(self, Test::Text(matcher, expected) if matcher.matches(text) == *expected)
     }
 

@@ -1,4 +1,4 @@
-//! Answers a `SELECT`.
+//! Evaluates a `SELECT`.
 //!
 //! `plan` splits its columns into inputs, `points` joins readings into points, `groups` collects these for each series of the
 //! result, and `result` fills, transforms and writes the series.
@@ -23,13 +23,14 @@ use banyan_codec::{
 use banyan_model::Timestamp;
 use groups::Groups;
 use plan::{Input, Plan};
-use points::Points;
+use points::{Points, UntypedKey};
 use std::{collections::HashMap, ops::Range};
 
 pub(crate) struct Selection {
     query: Query,
     /// The fields that the statement needs, each with its index.
     fields: HashMap<String, usize>,
+    untyped: Vec<UntypedKey>,
     points: Points,
     groups: Groups,
 }
@@ -59,9 +60,13 @@ impl Selection {
             .map(|input| if input.key.may_be_field { index_of(&input.key.name) } else { usize::MAX })
             .collect();
         let mut compares_fields = false;
+        let mut untyped = Vec::new();
         if let Some(condition) = &select.filter.condition {
             condition.visit(&mut |key, test| {
                 compares_fields |= !key.may_be_tag || !matches!(test, Test::Text(..));
+                if key.may_be_tag && key.may_be_field {
+                    untyped.push(UntypedKey::new(&key.name, test.holds_for_text("")));
+                }
                 if key.may_be_field && !plan.has_wildcard {
                     index_of(&key.name);
                 }
@@ -88,7 +93,7 @@ impl Selection {
                 return Err(Error::unsupported("consumption() with a condition on a field"));
             }
         }
-        Ok(Selection { query, fields, points: Points::default(), groups: Groups::default() })
+        Ok(Selection { query, fields, untyped, points: Points::default(), groups: Groups::default() })
     }
 
     pub(crate) fn scans(&self, database: &Database) -> Vec<Scan> {

@@ -1,4 +1,4 @@
-//! Answers `SHOW` statements from the newest reading of each name.
+//! Evaluates `SHOW` statements from the newest reading of each name.
 
 use crate::{
     Budget, Database, Error, Response, Scan, ScanKind,

@@ -39,6 +39,33 @@ pub(super) struct Point {
     pub(super) fields: Vec<(usize, Value)>,
 }
 
+/// A key in a condition that may be a tag or a field. A point without it has an empty tag, but no field, and only the
+/// readings show which one it is.
+pub(super) struct UntypedKey {
+    name: String,
+    /// True if the test holds for an empty tag.
+    accepts_empty: bool,
+    is_field: bool,
+    /// True if a point was selected that lacks the key.
+    was_missing: bool,
+}
+
+impl UntypedKey {
+    pub(super) fn new(name: &str, accepts_empty: bool) -> UntypedKey {
+        UntypedKey { name: name.to_owned(), accepts_empty, is_field: false, was_missing: false }
+    }
+
+    fn check(&self) -> Result<(), Error> {
+        if !(self.is_field && self.was_missing) {
+            return Ok(());
+        }
+        let name = &self.name;
+        Err(Error::invalid(format!(
+            "some points lack {name:?}, which may be a tag or a field; write {name:?}::field"
+        )))
+    }
+}
+
 impl Point {
     pub(super) fn field(&self, index: usize) -> Option<&Value> {
         self.fields.iter().find(|(own, _)| *own == index).map(|(_, value)| value)
@@ -83,9 +110,11 @@ impl Selection {
         self.enter(container, budget)?;
         for row in totals {
             let quantity = (row.summary.name.clone(), row.summary.unit.clone());
-            if let Some(amount) = banyan_codec::internal::consumption_of(row)
-                && let Some((series, field)) = self.place(database, quantity, budget)?
-            {
+            let place = self.place(database, quantity, budget)?;
+            if self.untyped.iter().any(|key| key.is_field) {
+                return Err(Error::unsupported("consumption() with a condition on a field"));
+            }
+            if let Some((amount, (series, field))) = banyan_codec::internal::consumption_of(row).zip(place) {
                 self.points.series[series].fields.push((field, Value::Stored(amount.clone())));
                 self.points.open.push(series);
                 // The first window may start before the period.
@@ -97,7 +126,7 @@ impl Selection {
     }
 
     pub(super) fn complete_points(&mut self, budget: &mut Budget) -> Result<(), Error> {
-        let Selection { query, fields, points, groups } = self;
+        let Selection { query, fields, untyped, points, groups } = self;
         for index in points.open.drain(..) {
             let point = &mut points.series[index];
             let field = |name: &str| point.field(*fields.get(name)?);
@@ -109,6 +138,10 @@ impl Selection {
                     .as_ref()
                     .is_none_or(|condition| condition.holds(&point.tags, &field))
             {
+                for key in untyped.iter_mut().filter(|key| key.accepts_empty && !point.is_selected) {
+                    key.was_missing |= field(&key.name).is_none() && !point.tags.contains_key(&key.name);
+                    key.check()?;
+                }
                 groups.add(query, points.time, point, budget)?;
             }
             point.fields.clear();
@@ -134,13 +167,17 @@ impl Selection {
         if let Some(place) = self.points.places.get(&quantity) {
             return Ok(*place);
         }
-        let Selection { query, fields, points, groups } = self;
+        let Selection { query, fields, untyped, points, groups } = self;
         let filter = &query.select.filter;
         let mut series = database.series(&points.container, quantity.0.as_deref(), quantity.1.as_deref());
         let mut bytes = ENTRY_BYTES + quantity.0.as_deref().map_or(0, str::len);
         let mut place = None;
         if series.select_measurement(filter) {
             groups.note_tags(query, series.measurement, &series.tags, budget)?;
+            for key in untyped.iter_mut().filter(|key| key.name == series.field) {
+                key.is_field = true;
+                key.check()?;
+            }
             if query.plan.has_wildcard && !fields.contains_key(series.field) {
                 budget.charge(ENTRY_BYTES + series.field.len())?;
                 fields.insert(series.field.to_owned(), fields.len());
