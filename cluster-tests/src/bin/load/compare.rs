@@ -86,6 +86,8 @@ pub(crate) enum Table {
     Mqtt,
     /// CPU time and disk space for storing and summarizing readings, compared with InfluxDB 1; opt-in.
     TimeSeries,
+    /// The second half of `time-series`: queries over values that were sent alone, also on three nodes; opt-in.
+    Queries,
     /// Many devices that each write rarely, compared with few, with InfluxDB 1 and with `--baseline`; opt-in.
     Wide,
     /// Imports, logins, searches and blocks with `--devices` devices in the registry; opt-in.
@@ -271,6 +273,9 @@ pub(crate) async fn run(options: Options) -> Result<(), String> {
     }
     if options.wants(Table::TimeSeries) {
         time_series::run(&dir, options.meters, options.shards).await?;
+    }
+    if options.wants(Table::TimeSeries) || options.wants(Table::Queries) {
+        time_series::queries::run(&dir, options.meters, options.shards).await?;
     }
     if options.wants(Table::Wide) {
         Box::pin(wide::run(&options, &dir)).await.map_err(text)?;

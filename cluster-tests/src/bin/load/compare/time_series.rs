@@ -1,6 +1,7 @@
 //! `load compare time-series`: the server CPU time and disk space of Banyan (one node and an edge) and InfluxDB 1 for the
 //! same readings. Every result is compared with what was sent.
 
+pub(super) mod queries;
 mod servers;
 
 use std::collections::BTreeMap;
@@ -68,18 +69,11 @@ pub(super) async fn run(dir: &Path, meters: u32, shards: u64) -> Result<(), Stri
 
     let newest = (0..meters).map(|meter| (format!("m{meter}"), value(meter, DAYS * PER_DAY - 1))).collect();
     for (label, question, expected) in [
-        ("hourly means of the sensor, CPU ms", Question::HourlyMeans, hourly(sensor(), true)),
+        ("hourly means of the sensor, CPU ms", Question::HourlyMeans, per_interval(sensor(), HOUR_MS, true)),
         ("newest value of every meter, CPU ms", Question::Newest, newest),
-        ("hourly sum over all meters, CPU ms", Question::HourlySums, hourly(days(), false)),
+        ("hourly sum over all meters, CPU ms", Question::HourlySums, per_interval(days(), HOUR_MS, false)),
     ] {
-        let mut times = [Vec::new(), Vec::new()];
-        for _ in 0..TURNS {
-            for (server, times) in servers.iter().zip(&mut times) {
-                let time = measure_query(server, question, &expected).await;
-                times.push(time.map_err(|why| format!("{}, {label}: {why}", server.name()))?);
-            }
-        }
-        row(label, &times.map(median));
+        compare(&servers, label, question, &expected).await?;
     }
     let edge = servers[0].pids().last().copied().ok_or("the edge has ended")?;
     println!("memory of the edge: {} MiB", resident_bytes(edge).map_err(text)? >> 20);
@@ -104,6 +98,24 @@ pub(super) async fn run(dir: &Path, meters: u32, shards: u64) -> Result<(), Stri
         check(&server.ask(Question::Newest).await?, &newest)?;
     }
     row("bytes on disk per value, sent alone", &sizes);
+    Ok(())
+}
+
+/// Prints the CPU time of a query on both servers.
+async fn compare(
+    servers: &[Server; 2],
+    label: &str,
+    question: Question,
+    expected: &BTreeMap<String, f64>,
+) -> Result<(), String> {
+    let mut times = [Vec::new(), Vec::new()];
+    for _ in 0..TURNS {
+        for (server, times) in servers.iter().zip(&mut times) {
+            let time = measure_query(server, question, expected).await;
+            times.push(time.map_err(|why| format!("{}, {label}: {why}", server.name()))?);
+        }
+    }
+    row(label, &times.map(median));
     Ok(())
 }
 
@@ -162,11 +174,15 @@ fn temperatures(indexes: std::ops::Range<u32>) -> Batch {
     Batch { source: "sensor".to_owned(), name: "temperature", values: indexes.map(value).collect() }
 }
 
-/// Returns the sum or the mean of each hour, by its start in milliseconds.
-fn hourly(batches: impl Iterator<Item = Batch>, is_mean: bool) -> BTreeMap<String, f64> {
+/// Returns the sum or the mean of each interval, by its start in milliseconds.
+fn per_interval(
+    batches: impl Iterator<Item = Batch>,
+    length_ms: i64,
+    is_mean: bool,
+) -> BTreeMap<String, f64> {
     let mut hours: BTreeMap<i64, (f64, f64)> = BTreeMap::new();
     for (time, value) in batches.flat_map(|batch| batch.values) {
-        let (sum, count) = hours.entry(time - time % HOUR_MS).or_default();
+        let (sum, count) = hours.entry(time - time % length_ms).or_default();
         (*sum, *count) = (*sum + value, *count + 1.0);
     }
     hours

@@ -29,11 +29,28 @@ pub(super) struct Batch {
     pub(super) values: Vec<(i64, f64)>,
 }
 
+impl Batch {
+    /// Returns the values as line protocol, with times in milliseconds.
+    pub(super) fn lines(&self) -> String {
+        let Batch { source, name, values } = self;
+        let lines: Vec<String> = values
+            .iter()
+            .map(|(time, value)| format!("{name},source={source} value={value} {time}\n"))
+            .collect();
+        lines.concat()
+    }
+}
+
 #[derive(Clone, Copy)]
 pub(super) enum Question {
     HourlyMeans,
     Newest,
     HourlySums,
+    DailySums,
+    /// The hourly means of a sensor's field `f3`.
+    OneField,
+    /// The hourly means of the meter `m0`, in InfluxQL on both servers.
+    OneMeter,
 }
 
 pub(super) enum Server {
@@ -43,8 +60,11 @@ pub(super) enum Server {
 
 impl Server {
     pub(super) async fn banyan(dir: &Path, shards: u64) -> Server {
-        let config =
-            Config { shards, folder: Some(dir.to_owned()), log: "warn".to_owned(), ..Config::single() };
+        Server::cluster(Config { shards, ..Config::single() }, dir).await
+    }
+
+    pub(super) async fn cluster(config: Config, dir: &Path) -> Server {
+        let config = Config { folder: Some(dir.to_owned()), log: "warn".to_owned(), ..config };
         Server::Banyan(Box::new(Cluster::start(binaries::build(), config).await))
     }
 
@@ -91,8 +111,9 @@ impl Server {
     }
 
     pub(super) async fn write(&self, batches: impl Iterator<Item = Batch>) -> Result<(), String> {
-        let request = |Batch { source, name, values }: Batch| match self {
+        let request = |batch: Batch| match self {
             Server::Banyan(_) => {
+                let Batch { source, name, values } = batch;
                 let rows: Vec<String> =
                     values.iter().map(|(time, value)| format!("{},{value}\n", Timestamp(*time))).collect();
                 (
@@ -100,15 +121,38 @@ impl Server {
                     format!("time,{name}\n{}", rows.concat()),
                 )
             }
-            Server::InfluxDb(_) => {
-                let lines: Vec<String> = values
-                    .iter()
-                    .map(|(time, value)| format!("{name},source={source} value={value} {time}\n"))
-                    .collect();
-                ("/write?db=load&precision=ms".to_owned(), lines.concat())
-            }
+            Server::InfluxDb(_) => ("/write?db=load&precision=ms".to_owned(), batch.lines()),
         };
         self.post_all(batches.map(request)).await
+    }
+
+    /// Returns the database for line protocol with the tag `source`.
+    pub(super) fn fleet_database(&self) -> &'static str {
+        if let Server::Banyan(_) = self { "fleet/%7Bsource%7D" } else { "load" }
+    }
+
+    /// Writes line protocol in order, with this many lines in a request.
+    pub(super) async fn write_lines(
+        &self,
+        database: &str,
+        mut lines: impl Iterator<Item = String>,
+        count: usize,
+    ) -> Result<(), String> {
+        let bodies = std::iter::from_fn(|| {
+            Some(lines.by_ref().take(count).collect::<String>()).filter(|body| !body.is_empty())
+        });
+        self.post_in_order(bodies.map(|body| (format!("/write?db={database}&precision=ms"), body))).await
+    }
+
+    pub(super) async fn post_in_order(
+        &self,
+        requests: impl Iterator<Item = (String, String)>,
+    ) -> Result<(), String> {
+        let mut client = self.client();
+        for (path, body) in requests {
+            send(&mut client, "POST", &path, &body).await?;
+        }
+        Ok(())
     }
 
     /// Returns the value of each row, by its source or its time in milliseconds.
@@ -118,8 +162,14 @@ impl Server {
         };
         let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
         let string = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        if let Server::Banyan(_) = self {
+        if matches!(self, Server::Banyan(_)) && !matches!(question, Question::OneMeter) {
             let (path, column) = match question {
+                Question::DailySums => {
+                    ("/m2m/readings?since=2026-01-01&every=1d&columns=sum&combine=sum", "sum")
+                }
+                Question::OneField | Question::OneMeter => {
+                    ("/m2m/applications/sensor/containers/values/readings?every=1h&name=f3", "mean")
+                }
                 Question::HourlyMeans => {
                     ("/m2m/applications/sensor/containers/values/readings?every=1h", "mean")
                 }
@@ -137,19 +187,30 @@ impl Server {
                 .filter_map(|row| Some((key(row), row[column].as_f64()?)))
                 .collect());
         }
+        let period = format!("time >= {START_MS}ms and time < {START_MS}ms");
+        let database = if let Question::OneMeter = question { self.fleet_database() } else { "load" };
         let query = match question {
+            Question::DailySums => {
+                format!("select sum(value) from energy where {period} + 7w group by time(1d) fill(none)")
+            }
+            Question::OneField => {
+                format!("select mean(f3) from sensor where {period} + 1w group by time(1h) fill(none)")
+            }
+            Question::OneMeter => {
+                format!(
+                    "select mean(value) from energy where source = 'm0' and {period} + 1w group by time(1h) fill(none)"
+                )
+            }
             Question::HourlyMeans => format!(
                 "select mean(value) from temperature where time < {START_MS}ms group by time(1h) fill(none)"
             ),
             Question::Newest => "select last(value) from energy group by source".to_owned(),
             Question::HourlySums => {
-                format!(
-                    "select sum(value) from energy where time >= {START_MS}ms and time < {START_MS}ms + 1w group by time(1h) fill(none)"
-                )
+                format!("select sum(value) from energy where {period} + 1w group by time(1h) fill(none)")
             }
         };
         let response =
-            get(&format!("/query?db=load&epoch=ms&q={}", percent::encode(&query).replace('+', "%2B")))
+            get(&format!("/query?db={database}&epoch=ms&q={}", percent::encode(&query).replace('+', "%2B")))
                 .await?;
         let mut rows = BTreeMap::new();
         for series in list(&response["results"][0]["series"]) {
@@ -172,7 +233,7 @@ impl Server {
         try_join_all((0..CONNECTIONS).map(connection)).await.map(drop)
     }
 
-    fn client(&self) -> Device {
+    pub(super) fn client(&self) -> Device {
         match self {
             Server::Banyan(cluster) => cluster.device("/m2m"),
             Server::InfluxDb(InfluxDb { address, .. }) => Device::new([address], ""),
@@ -181,7 +242,12 @@ impl Server {
     }
 }
 
-async fn send(client: &mut Device, method: &str, path: &str, body: &str) -> Result<String, String> {
+pub(super) async fn send(
+    client: &mut Device,
+    method: &str,
+    path: &str,
+    body: &str,
+) -> Result<String, String> {
     let media_type = if body.starts_with('{') { "application/json" } else { "text/csv" };
     let reply =
         client.request(method, path, &[("content-type", media_type)], body.as_bytes()).await.map_err(text)?;
