@@ -32,17 +32,18 @@ const CRATES: &[(&str, &str)] = &[
     ("node/crates/raft", "storage proto model"),
     ("node/crates/net", "metrics model"),
     ("node/crates/http", "net codec influxql model program"),
+    ("node/crates/series", "http codec model proto"),
     ("node/crates/console", "http net client management model program proto"),
     ("node/crates/ctl", "http net backup client codec management model program proto registry"),
     ("node/crates/data", "http net backup codec model program"),
     // Uses none of the edge crates.
     (
         "node/crates/member",
-        "http net raft storage backup broker client codec metrics model program proto registry trace",
+        "http net raft storage backup broker client codec metrics model program proto registry series trace",
     ),
     (
         "node/crates/edge-core",
-        "http net console client codec management metrics model program proto registry trace",
+        "http net console client codec management metrics model program proto registry series trace",
     ),
     // The protocol crates are independent of each other, except that LwM2M runs over CoAP.
     ("node/crates/mqtt", "edge-core http net broker client codec metrics model program proto registry"),

@@ -171,6 +171,8 @@ pub enum LaterFeature {
     RejectedEntries,
     /// Batches of readings with the media type `text/csv; banyan-names=long`.
     LongNames,
+    /// Readings types with converted readings or with rules for times, and the searchStrings of MQTT messages.
+    ImportedMessages,
 }
 
 impl LaterFeature {
@@ -198,6 +200,7 @@ impl LaterFeature {
         LaterFeature::MergingRestore,
         LaterFeature::RejectedEntries,
         LaterFeature::LongNames,
+        LaterFeature::ImportedMessages,
     ];
 
     /// Returns the name under which the feature is stored, sent and shown.
@@ -225,6 +228,7 @@ impl LaterFeature {
             LaterFeature::MergingRestore => "merging-restore",
             LaterFeature::RejectedEntries => "rejected-entries",
             LaterFeature::LongNames => "long-names",
+            LaterFeature::ImportedMessages => "imported-messages",
         }
     }
 
@@ -252,7 +256,8 @@ impl LaterFeature {
             | LaterFeature::ReadOnly
             | LaterFeature::MergingRestore
             | LaterFeature::RejectedEntries
-            | LaterFeature::LongNames => "0.5.0",
+            | LaterFeature::LongNames
+            | LaterFeature::ImportedMessages => "0.5.0",
         }
     }
 

@@ -8,6 +8,7 @@ mod hanging_servers;
 mod identity;
 mod large_deletion;
 mod listeners;
+mod messages;
 mod migration;
 mod mixed_times;
 mod neighbors;

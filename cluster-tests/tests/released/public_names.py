@@ -31,6 +31,7 @@ INTERNAL = {
     "banyan_net",
     "banyan_onem2m",
     "banyan_registry",
+    "banyan_series",
     "banyan_test_certificates",
     "banyan_testkit",
 }

@@ -12,6 +12,7 @@ node:
   majority_wait_ms: 0.2.0
   metrics_groups_max: 0.3.0
   placement.moves_per_node_max: 0.3.0
+  policy.import_messages: 0.5.0
   policy.subtree_bytes_max: 0.5.0
   request.gather_per_node_max: 0.3.0
   request.majority_reads: 0.2.0
@@ -72,6 +73,7 @@ edge:
   mqtt.keep.age_days_max: 0.4.0
   mqtt.keep.age_seconds_max: 0.5.0
   mqtt.keep.bytes_max: 0.5.0
+  mqtt.keep.import_options: 0.5.0
   mqtt.keep.instances_max: 0.4.0
   mqtt.keep.readings: 0.4.0
   mqtt.keep.topics: 0.4.0

@@ -4232,6 +4232,12 @@ pub struct MqttPublish {
     /// If set, the message also enters the queue of its topic. It requires the feature `mqtt-queues`.
     #[prost(message, optional, tag = "15")]
     pub queue: ::core::option::Option<MqttQueueLimits>,
+    /// The import options of the topic's rule, which the leader replaces with those that apply. They are not logged.
+    #[prost(string, optional, tag = "117")]
+    pub import_options: ::core::option::Option<::prost::alloc::string::String>,
+    /// The leader's note on an unreadable message. It requires the feature `imported-messages`.
+    #[prost(string, repeated, tag = "16")]
+    pub search_strings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MqttQueueLimits {
@@ -5982,6 +5988,62 @@ pub struct FleetQuery {
     /// The sender knows `FleetContainer.is_undecided`.
     #[prost(bool, tag = "12")]
     pub reports_undecided: bool,
+    /// If there are any, the node may leave out the containers that have none of these names in the period.
+    #[prost(string, repeated, tag = "13")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// If set, the node may add containers to `FleetPage.combined` instead of returning them.
+    #[prost(message, optional, tag = "14")]
+    pub combining: ::core::option::Option<Combining>,
+}
+/// The parameters `combine`, `every`, `zone`, `since` and `until` of a query.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Combining {
+    #[prost(string, tag = "1")]
+    pub combination: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub every_ms: u64,
+    #[prost(uint32, tag = "3")]
+    pub every_months: u32,
+    #[prost(string, tag = "4")]
+    pub zone: ::prost::alloc::string::String,
+    #[prost(sint64, optional, tag = "5")]
+    pub since_ms: ::core::option::Option<i64>,
+    #[prost(sint64, optional, tag = "6")]
+    pub until_ms: ::core::option::Option<i64>,
+    #[prost(bool, tag = "7")]
+    pub has_consumption: bool,
+}
+/// As `FleetTotals`, `PartialSeries` and `PartialRow` in the codec.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PartialResult {
+    #[prost(message, repeated, tag = "1")]
+    pub series: ::prost::alloc::vec::Vec<PartialSeries>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PartialSeries {
+    #[prost(string, optional, tag = "1")]
+    pub name: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "2")]
+    pub unit: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(message, repeated, tag = "3")]
+    pub summaries: ::prost::alloc::vec::Vec<PartialRow>,
+    #[prost(message, repeated, tag = "4")]
+    pub consumption: ::prost::alloc::vec::Vec<PartialRow>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PartialRow {
+    #[prost(sint64, tag = "1")]
+    pub time_ms: i64,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub amounts: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "3")]
+    pub count: u64,
+    #[prost(uint64, tag = "4")]
+    pub resets: u64,
+    #[prost(uint64, tag = "5")]
+    pub containers: u64,
+    #[prost(bool, tag = "6")]
+    pub is_estimated: bool,
 }
 /// The position after `container`, or before the first container of `slot`. With a `sequence`, the container continues
 /// at that instance.
@@ -6008,6 +6070,8 @@ pub struct FleetPage {
     pub containers: ::prost::alloc::vec::Vec<FleetContainer>,
     #[prost(message, optional, tag = "2")]
     pub next: ::core::option::Option<FleetPlace>,
+    #[prost(message, optional, tag = "3")]
+    pub combined: ::core::option::Option<PartialResult>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FleetContainer {

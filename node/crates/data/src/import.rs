@@ -15,9 +15,9 @@ const SERIES_MAX: usize = 20;
 pub(crate) struct ImportOptions {
     /// Time zone of times that have none: Europe/Berlin, UTC, +01:00
     #[arg(long, value_name = "ZONE", allow_hyphen_values = true)]
-    pub(crate) zone: Option<String>,
-    /// Column with the time, by name or by position from 1. Repeat it for a time in several columns
-    #[arg(long, value_name = "COLUMN", conflicts_with = "value")]
+    zone: Option<String>,
+    /// Column with the time, by name or by position from 1. Repeat it for a time in several columns. none: the time of arrival
+    #[arg(long, value_name = "COLUMN")]
     time_column: Vec<String>,
     /// strftime pattern of the time, such as '%m/%d/%Y %H:%M', or excel for serial dates
     #[arg(long, value_name = "PATTERN", conflicts_with = "value")]
@@ -40,14 +40,27 @@ pub(crate) struct ImportOptions {
     /// Accept times up to this far in the future, for prices and forecasts: 7d [default: 1d]
     #[arg(long, value_name = "SPAN")]
     pub(crate) ahead: Option<String>,
+    /// Number of lines above the table that are not part of it
+    #[arg(long, value_name = "COUNT", conflicts_with = "value")]
+    skip_lines: Option<String>,
+    /// Length of the periods of a day, if columns or rows number them: 30m
+    #[arg(long, value_name = "SPAN", conflicts_with = "value")]
+    period: Option<String>,
+    /// Each time is the end of an interval of this length, and its readings get the start: 15m
+    #[arg(long, value_name = "SPAN", conflicts_with = "value")]
+    interval_end: Option<String>,
+    /// flat reads each member of JSON as a reading, without a search for records [default: auto]
+    #[arg(long, value_name = "LAYOUT")]
+    layout: Option<String>,
     /// Show how the input is read, without storing it
     #[arg(long)]
     pub(crate) dry_run: bool,
 }
 
 impl ImportOptions {
-    pub(crate) fn parse(&self) -> Result<Options, DataError> {
-        let given: [(&str, &[String]); 9] = [
+    /// Returns the name and the value of each option that is given.
+    pub(crate) fn given(&self) -> impl Iterator<Item = (&'static str, &String)> {
+        let given: [(&str, &[String]); 13] = [
             ("zone", self.zone.as_slice()),
             ("time-column", &self.time_column),
             ("time-format", self.time_format.as_slice()),
@@ -57,12 +70,18 @@ impl ImportOptions {
             ("repeated-hour", self.repeated_hour.as_slice()),
             ("precision", self.precision.as_slice()),
             ("ahead", self.ahead.as_slice()),
+            ("skip-lines", self.skip_lines.as_slice()),
+            ("period", self.period.as_slice()),
+            ("interval-end", self.interval_end.as_slice()),
+            ("layout", self.layout.as_slice()),
         ];
+        given.into_iter().flat_map(|(name, values)| values.iter().map(move |value| (name, value)))
+    }
+
+    pub(crate) fn parse(&self) -> Result<Options, DataError> {
         let mut options = Options::new(OptionSyntax::CommandLine);
-        for (name, values) in given {
-            for value in values {
-                options.set(name, value).map_err(|reason| DataError::Usage(format!("--{name}: {reason}")))?;
-            }
+        for (name, value) in self.given() {
+            options.set(name, value).map_err(|reason| DataError::Usage(format!("--{name}: {reason}")))?;
         }
         Ok(options)
     }

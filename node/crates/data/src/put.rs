@@ -10,6 +10,7 @@ use crate::{
     import::{self, ImportOptions},
     print::{self, Output},
 };
+use banyan_codec::internal::{inherit_options, is_message, with_converted_readings};
 use banyan_codec::readings::{Format, TimeZone, Writer, duration, import::Import, point_in_time_in};
 use banyan_http::request::readings::now;
 use banyan_program::output::note;
@@ -89,28 +90,42 @@ impl Put {
             })
         };
         options.time = self.time.as_ref().map(parse).transpose()?;
-        let import = Import::read(content.0, &content.1, &options, now())
-            .map_err(|refusal| self.rejected(refusal.info))?;
+        let mut import = Import::read(content.0, &content.1, &options, now());
+        // The edge applies the container's options to a message that it reads itself.
+        if !matches!(import, Ok(None))
+            && let Some(inherited) = self.container_options(&edge, import.is_ok()).await?
+        {
+            inherit_options(&mut options, &inherited, &content.1, true)
+                .map_err(|refusal| self.rejected(refusal.info))?;
+            if !inherited.is_empty() || is_message(&options) {
+                import = Import::read(content.0, &content.1, &options, now());
+            }
+        }
+        let import = import.map_err(|refusal| self.rejected(refusal.info))?;
         if let Some(keep) = &self.keep {
             self.set_retention(&edge, keep).await?;
         }
         match import {
             Some(import) if self.import.dry_run => self.preview(&import),
-            Some(import) => self.store_file(&edge, &import, content, !options.describes_table()).await,
+            Some(import) => {
+                let original = if is_message(&options)
+                    && with_converted_readings(&import, content.0, &content.1).is_some()
+                {
+                    Some(self.path_with_options(&edge))
+                } else {
+                    let is_small = !options.describes_table() && content.1.len() <= UNCHANGED_BYTES_MAX;
+                    let unchanged =
+                        is_small.then(|| import.unchanged(content.0, &content.1, now())).flatten();
+                    unchanged.map(|(_, zone)| self.path(&edge, zone))
+                };
+                self.store_file(&edge, &import, original.map(|path| (path, content))).await
+            }
             None if self.import.dry_run => {
                 note("dry run: the input is not a file with times; it would be stored as one message");
                 Ok(())
             }
             None => {
-                let path = edge.readings(
-                    &self.address,
-                    [
-                        ("time", self.time.clone()),
-                        ("zone", self.import.zone.clone()),
-                        ("ahead", self.import.ahead.clone()),
-                    ],
-                );
-                let stored = self.store(&edge, &path, content, false).await?;
+                let stored = self.store(&edge, &self.path_with_options(&edge), content, false).await?;
                 match stored.receipt["readings"].as_u64() {
                     Some(0) => note("stored the content, but it has no readings"),
                     Some(count) if self.value.is_none() && count > 1 => {
@@ -121,6 +136,33 @@ impl Put {
                 self.print(&stored.body)
             }
         }
+    }
+
+    /// Returns the import options of the container, or `None` if it imports no messages. Unless the input `is_valid` and will be
+    /// stored, nothing is created, and a container that cannot be asked counts as having none.
+    async fn container_options(&self, edge: &Edge, is_valid: bool) -> Result<Option<String>, DataError> {
+        let path = edge.readings(&self.address, [("dry-run", Some("true".to_owned()))]);
+        // No options apply to an export, so they cannot make the edge reject it.
+        let probe = (Some(CSV), Bytes::from_static(b"time,name,value,unit\n2000-01-01T00:00:00Z,,0,\n"));
+        let receipt = if is_valid && !self.import.dry_run {
+            self.store(edge, &path, probe, false).await?.receipt
+        } else {
+            let body = edge.ask(Method::POST, &path, probe).await.unwrap_or_default();
+            serde_json::from_slice(&body).unwrap_or_default()
+        };
+        Ok(receipt["importOptions"].as_str().map(str::to_owned))
+    }
+
+    /// Returns the path for input that the edge reads with all options.
+    fn path_with_options(&self, edge: &Edge) -> String {
+        let options = self.import.given().map(|(name, value)| (name, Some(value.clone())));
+        edge.readings(&self.address, options.chain([("time", self.time.clone())]))
+    }
+
+    /// Returns the path for readings that need no other option than a UTC offset.
+    fn path(&self, edge: &Edge, zone: Option<TimeZone>) -> String {
+        let zone = zone.map(|zone| zone.to_string());
+        edge.readings(&self.address, [("zone", zone), ("ahead", self.import.ahead.clone())])
     }
 
     /// Sets the maxInstanceAge of the container, and creates the container if it is missing.
@@ -136,20 +178,17 @@ impl Put {
         }
     }
 
-    /// Stores a file in parts, or unchanged if it is small, `may_be_unchanged` and any edge reads it correctly.
+    /// Stores a file in parts, or sends its `original` bytes to a path at which the edge finds the same readings.
     async fn store_file(
         &self,
         edge: &Edge,
         import: &Import,
-        content: Content,
-        may_be_unchanged: bool,
+        original: Option<(String, Content)>,
     ) -> Result<(), DataError> {
         import::describe(import);
-        let is_small = may_be_unchanged && content.1.len() <= UNCHANGED_BYTES_MAX;
-        let unchanged = is_small.then(|| import.unchanged(content.0, &content.1, now())).flatten();
-        let zone = unchanged.as_ref().and_then(|(_, zone)| zone.map(|zone| zone.to_string()));
-        let path = edge.readings(&self.address, [("zone", zone), ("ahead", self.import.ahead.clone())]);
-        let parts = import.parts().take(if unchanged.is_some() { 0 } else { usize::MAX });
+        let (path, original) = original.unzip();
+        let path = path.unwrap_or_else(|| self.path(edge, None));
+        let parts = import.parts().take(if original.is_some() { 0 } else { usize::MAX });
         let parts = parts.map(|part| (part.batch.count, (Some(CSV), part.bytes.into())));
 
         let progress = ProgressBar::new(import.count() as u64);
@@ -158,7 +197,7 @@ impl Put {
         let mut receipt = import::receipt(import);
         let mut replaced = 0;
         let mut known = 0;
-        for (count, content) in unchanged.map(|(batch, _)| (batch.count, content)).into_iter().chain(parts) {
+        for (count, content) in original.map(|content| (import.count(), content)).into_iter().chain(parts) {
             let stored = self.store(edge, &path, content, progress.position() > 0).await.and_then(|stored| {
                 let is_complete = stored.receipt["readings"] == count;
                 is_complete

@@ -10,6 +10,7 @@ mod influx_query;
 mod portless;
 mod registered_links;
 mod totals;
+mod upload;
 mod with_body;
 mod without_body;
 
@@ -43,7 +44,10 @@ use head::method_of;
 use http::{Request, request::Parts};
 use hyper::body::Incoming;
 use portless::UnclaimedHosts;
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::AtomicBool},
+    time::Duration,
+};
 use with_body::{ParsedRequest, ReadingsPart};
 
 /// Configuration of the mapping.
@@ -107,6 +111,8 @@ pub struct Binding<H, I> {
     pub(super) relay_shares: FairPool,
     reference_point: Option<ReferencePoint>,
     unclaimed_hosts: UnclaimedHosts,
+    /// True if the last container without options of its own imported its messages.
+    imports_messages: AtomicBool,
     pub(super) history: Option<crate::history::Source>,
 }
 
@@ -136,6 +142,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             relay_shares: FairPool::new(usize::MAX),
             reference_point: None,
             unclaimed_hosts: UnclaimedHosts::default(),
+            imports_messages: AtomicBool::new(false),
             history: None,
         }
     }
@@ -331,24 +338,16 @@ impl<H: Handler, I: Identity> Binding<H, I> {
                     Err(answer) => HandlerOutcome::Ours(answer.into()),
                 }
             }
-            ReadingsPart::New(batch) => {
+            ReadingsPart::Upload(bytes, parameters) => {
                 context.prefer_json();
-                let Exchange { response, .. } = self.handler.exchange(request, peer).await;
-                HandlerOutcome::Ours(match batch {
-                    Some(batch) => import::batch_receipt(response, &batch).into(),
-                    None => response.into(),
-                })
+                HandlerOutcome::Ours(self.upload(request, (bytes, parameters), head, peer).await.into())
             }
-            ReadingsPart::File(import, original) => {
+            ReadingsPart::Malformed => {
                 context.prefer_json();
-                HandlerOutcome::Ours(self.import(request, &import, original, head, peer).await.into())
+                HandlerOutcome::Ours(self.handler.exchange(request, peer).await.response.into())
             }
             ReadingsPart::Lines(bytes, parameters) => {
                 HandlerOutcome::Ours(self.write_lines(request, (bytes, parameters), head, peer).await.into())
-            }
-            ReadingsPart::DryRun(upload) => {
-                context.prefer_json();
-                HandlerOutcome::Ours(self.dry_run(request, &upload, peer).await.into())
             }
             ReadingsPart::Deletion => {
                 let Exchange { response, .. } = self.handler.exchange(request, peer).await;

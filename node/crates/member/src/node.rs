@@ -330,6 +330,7 @@ impl Node {
         if let Some(bytes) = log_index_bytes {
             banyan_raft::internal::limit_log_index(&groups, bytes);
         }
+        shards.imports().is_default.store(config.imports_messages, std::sync::atomic::Ordering::Relaxed);
         if let Some(quota) = config.subtree_bytes_max {
             shards.storage_limits().subtree_bytes_max.get_or_init(|| quota);
         }

@@ -6,6 +6,7 @@ pub use crate::outbox_body::{load as load_body, payload_size, shared_size as sha
 pub use crate::percent::percent_decode;
 pub use crate::reason::{Reason, named_attribute, relay_response, relayed_status, stored_note};
 pub use crate::remote_entity::{entity_path, is_ambiguous, normalized_entity, possible_link};
+pub use crate::rules::import_options;
 pub use crate::uplink::{ANNOUNCE_AGAIN, UPLINK_ENTRY, is_container_contact};
 
 /// References that are bound to their targets.

@@ -14,6 +14,7 @@ pub mod filter;
 pub mod forwarded;
 pub mod group;
 pub mod holds;
+pub mod import_options;
 pub mod index;
 pub mod links;
 pub mod onem2m;

@@ -91,6 +91,8 @@ pub struct RetentionRule {
     pub bytes_max: Option<u64>,
     /// Whether queries for readings include the messages. Default true.
     pub readings: Option<bool>,
+    /// Options for importing the messages, such as `zone=Europe/Berlin&time-column=ts`. Those of a container take precedence.
+    pub import_options: Option<String>,
 }
 
 /// Topics that several logins share, and that are stored in one application.

@@ -108,6 +108,8 @@ pub struct Destination {
     pub full_topic: Option<String>,
     /// How the message is kept.
     pub retention: Retention,
+    /// The import options of the topic's rule.
+    pub import_options: Option<String>,
 }
 
 impl Topics {

@@ -49,6 +49,7 @@ impl<V: TreeView> Context<'_, V> {
         message.span = publish.span.and_then(|span| span.try_into().ok());
         message.is_retained = publish.is_retained;
         message.annotations = Annotations::new(Some(publish.envelope), publish.readings_type);
+        message.search_strings = publish.search_strings;
         message.names = publish.names.map(Into::into).unwrap_or_default();
         match self.tree.append(container, message)? {
             Ok(sequence) => {

@@ -1,10 +1,14 @@
 //! Internal queries for the readings of many containers, the names of readings, and the pages of a discovery.
 
-use super::{Client, unexpected};
-use crate::{RequestError, target::RequestTarget};
+use super::{Client, RequestIdSource, unexpected};
+use crate::{RequestError, request::ATTEMPT_TIMEOUT, target::RequestTarget};
 use banyan_model::{Path, name_index::NameTimes, path::Slot};
-use banyan_proto::v1::{self, answer::What, internal::Kind};
+use banyan_proto::v1::{self, answer::What, internal::Kind, submission};
+use std::time::Duration;
 use tokio::time::Instant;
+
+/// Timeout of one attempt to get a page that a node combines, which it works on for less than two seconds.
+const COMBINING_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Client {
     /// Returns the page at the query's position, from the shard that owns that position.
@@ -17,7 +21,9 @@ impl Client {
         deadline: Instant,
     ) -> Result<v1::FleetPage, RequestError> {
         let target = RequestTarget::Slot(Slot(query.from.as_ref().map_or(0, |from| from.slot)));
-        match self.internal(target, Kind::Fleet(Box::new(query)), deadline).await? {
+        let timeout = if query.combining.is_some() { COMBINING_TIMEOUT } else { ATTEMPT_TIMEOUT };
+        let what = submission::What::Internal(v1::Internal { kind: Some(Kind::Fleet(Box::new(query))) });
+        match self.ask_as(target, (what, None), 0, RequestIdSource::None, deadline, timeout).await? {
             What::Fleet(page) => Ok(*page),
             other => Err(unexpected(&other)),
         }

@@ -1,6 +1,6 @@
 //! Whatever is imported reads back unchanged from the parts that are stored.
 
-use banyan_codec::internal::InfluxWrite;
+use banyan_codec::internal::{InfluxWrite, import_message, message_options};
 use banyan_codec::readings::{
     Arrival, NewBatch,
     import::{Import, OptionSyntax, Options, Part, senml_json},
@@ -41,6 +41,7 @@ pub fn read(bytes: &[u8]) {
         assert_eq!(readings, import.readings().collect::<Vec<_>>());
         import.unchanged(media_type, content, NOW);
     }
+    read_as_message(*choice, media_type, content);
     let tag = (choice & 1 == 1).then_some("t");
     for group in InfluxWrite::read(content, tag, &options, NOW).into_iter().flat_map(|write| write.groups) {
         let count = |part: Part| stored(Some(&part.batch.media_type), &part.bytes, NOW, part.batch.span).len();
@@ -48,6 +49,18 @@ pub fn read(bytes: &[u8]) {
     }
     if let Ok(json) = senml_json(content) {
         let _ = NewBatch::read(Some("application/senml+json"), json.as_bytes(), Arrival { at: NOW, time: None, zone: None });
+    }
+}
+
+/// Checks that a stored message has the readings and the span that its import reports.
+fn read_as_message(choice: u8, media_type: Option<&str>, content: &[u8]) {
+    let own = ["", "period=1h", "interval-end=15m", "skip-lines=1", "layout=flat", "time-column=none", "name-column=a.b", "time-column=a.b"];
+    let options = message_options(&format!("zone=Europe/Berlin&{}", own[usize::from(choice) % own.len()])).expect("valid options");
+    let Ok(message) = import_message(media_type, content, &options, NOW) else { return };
+    let readings = stored(Some(&message.batch.media_type), content, NOW, message.batch.span);
+    assert_eq!(readings.len(), message.batch.count);
+    if let Some(span) = message.batch.span {
+        assert_eq!((readings[0].time, readings[readings.len() - 1].time), (span.first, span.last));
     }
 }
 

@@ -41,12 +41,12 @@ impl NewBatch {
         arrival: Arrival,
         ahead_ms: i64,
     ) -> Result<NewBatch, Refusal> {
-        let builder = Builder { ahead_ms, ..Builder::new(arrival.at, Some(arrival)) };
-        NewBatch::read_into(builder, media_type, bytes, arrival)
+        let mut builder = Builder { ahead_ms, ..Builder::new(arrival.at, Some(arrival)) };
+        NewBatch::read_into(&mut builder, media_type, bytes, arrival)
     }
 
-    fn read_into(
-        mut builder: Builder,
+    pub(super) fn read_into(
+        builder: &mut Builder,
         media_type: Option<&str>,
         bytes: &[u8],
         arrival: Arrival,
@@ -54,7 +54,7 @@ impl NewBatch {
         if arrival.time.is_some_and(|time| builder.is_too_new(time)) {
             return Err(Refusal::attribute("time", builder.too_new()));
         }
-        let mut media_type = match shape::read(media_type, bytes, &mut builder) {
+        let mut media_type = match shape::read(media_type, bytes, builder) {
             Ok(media_type) => media_type,
             Err(mut refusal) => {
                 crate::interface::shorten(&mut refusal.info);
@@ -62,6 +62,9 @@ impl NewBatch {
             }
         };
         let (span, origin) = builder.span(arrival)?;
+        if builder.needs_time_rules {
+            builder.time_rules.add_to(&mut media_type);
+        }
         set_origin(&mut media_type, origin);
         Ok(NewBatch { media_type, count: builder.len(), span })
     }
@@ -73,8 +76,8 @@ impl NewBatch {
 /// # Errors
 /// The content is not a valid batch for another reason.
 pub fn read_message(media_type: Option<&str>, bytes: &[u8], arrival: Arrival) -> Result<NewBatch, Refusal> {
-    let builder = Builder { accepts_future: true, ..Builder::new(arrival.at, Some(arrival)) };
-    NewBatch::read_into(builder, media_type, bytes, arrival)
+    let mut builder = Builder { accepts_future: true, ..Builder::new(arrival.at, Some(arrival)) };
+    NewBatch::read_into(&mut builder, media_type, bytes, arrival)
 }
 
 /// Returns the readings in stored content, oldest first. `created` is the arrival time, which also applies to all

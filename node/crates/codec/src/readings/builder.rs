@@ -30,6 +30,17 @@ pub struct Arrival {
     pub zone: Option<Zone>,
 }
 
+/// Which members of a JSON message are times.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum TimeRules {
+    /// A nested time applies to the whole message, as in all stored content without other rules.
+    Released,
+    /// A nested time applies only to its own object, and a small `t` outside SenML is a value.
+    Own,
+    /// No member is a time.
+    None,
+}
+
 /// Accumulates readings during parsing.
 pub(super) struct Builder {
     /// Readings with an absolute time.
@@ -50,6 +61,9 @@ pub(super) struct Builder {
     pub(super) marks_binary: bool,
     /// Maximum length of a name that a table repeats in each row.
     pub(super) row_name_max: usize,
+    pub(super) time_rules: TimeRules,
+    /// True if [`TimeRules::Released`] would give other readings.
+    pub(super) needs_time_rules: bool,
 }
 
 /// Reason to stop parsing.
@@ -90,6 +104,8 @@ impl Builder {
             arrival,
             marks_binary: false,
             row_name_max: NAME_MAX,
+            time_rules: TimeRules::Released,
+            needs_time_rules: false,
         }
     }
 

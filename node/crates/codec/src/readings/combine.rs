@@ -3,7 +3,8 @@
 use super::{
     Interval, Number, Reading, Samples,
     decimal::Decimal,
-    footprint::Footprint,
+    fleet_totals::{Amounts, PartialRow},
+    footprint::{Footprint, quantity_bytes},
     reading::{Quantity, is_same},
     usage::Consumed,
 };
@@ -50,6 +51,8 @@ pub struct Combiner {
     open: Vec<usize>,
     recent: usize,
     rows: usize,
+    /// The size of all names and units, in bytes.
+    name_bytes: usize,
 }
 
 struct Series {
@@ -134,6 +137,7 @@ impl Combiner {
             open: Vec::new(),
             recent: 0,
             rows: 0,
+            name_bytes: 0,
         }
     }
 
@@ -201,14 +205,47 @@ impl Combiner {
         combined
     }
 
+    /// Adds the rows of other containers.
+    pub(super) fn add_rows(&mut self, (name, unit): &Quantity, rows: Vec<PartialRow>) {
+        for PartialRow { time, amounts: Amounts(values), count, resets, containers, .. } in rows {
+            let index = self.index_of(name, unit);
+            self.rows +=
+                self.series[index].add_row(self.combination, Row { time, values, count, resets, containers });
+        }
+    }
+
+    /// Returns the rows of the containers that have ended.
+    pub(super) fn into_rows(self) -> impl Iterator<Item = (Quantity, Vec<PartialRow>)> {
+        let partial = |Row { time, values, count, resets, containers }| PartialRow {
+            time,
+            amounts: Amounts(values),
+            count,
+            resets,
+            containers,
+            is_estimated: false,
+        };
+        self.series
+            .into_iter()
+            .map(move |series| (series.quantity, series.rows.into_iter().map(partial).collect()))
+    }
+
     /// Returns the index of a quantity's series, and notes that the current container has it.
     fn open(&mut self, name: &Option<Arc<str>>, unit: &Option<Arc<str>>) -> usize {
+        let index = self.index_of(name, unit);
+        if self.series[index].previous.is_none() {
+            self.open.push(index);
+        }
+        index
+    }
+
+    fn index_of(&mut self, name: &Option<Arc<str>>, unit: &Option<Arc<str>>) -> usize {
         if self
             .series
             .get(self.recent)
             .is_none_or(|series| !is_same(&series.quantity.0, name) || !is_same(&series.quantity.1, unit))
         {
             self.recent = *self.indexes.entry((name.clone(), unit.clone())).or_insert_with_key(|quantity| {
+                self.name_bytes += quantity_bytes(name, unit);
                 self.series.push(Series {
                     quantity: quantity.clone(),
                     rows: Vec::new(),
@@ -220,9 +257,6 @@ impl Combiner {
                 self.series.len() - 1
             });
         }
-        if self.series[self.recent].previous.is_none() {
-            self.open.push(self.recent);
-        }
         self.recent
     }
 }
@@ -231,7 +265,7 @@ impl Footprint for Combiner {
     fn footprint(&self) -> usize {
         // The nodes of an index are half empty, and a vector starts with room for four rows.
         let row = size_of::<Row>() + 2 * size_of::<(Timestamp, usize)>();
-        self.rows * row + self.series.len() * (size_of::<Series>() + 4 * row)
+        self.rows * row + self.series.len() * (size_of::<Series>() + 4 * row) + self.name_bytes
     }
 }
 
@@ -280,21 +314,27 @@ impl Series {
             return 0;
         };
         let values = [min, max, sum.divided_by(count), last, first, sum, increase];
+        self.add_row(combination, Row { time: start, values, count, resets, containers: 1 })
+    }
+
+    /// Adds a row to the one with the same time. Returns the number of new rows.
+    #[inline]
+    fn add_row(&mut self, combination: Combination, added: Row) -> usize {
         let index = match self.rows.get(self.next) {
-            Some(row) if row.time == start => self.next,
-            _ => *self.indexes.entry(start).or_insert(self.rows.len()),
+            Some(row) if row.time == added.time => self.next,
+            _ => *self.indexes.entry(added.time).or_insert(self.rows.len()),
         };
         self.next = index + 1;
         let Some(row) = self.rows.get_mut(index) else {
-            self.rows.push(Row { time: start, values, count, resets, containers: 1 });
+            self.rows.push(added);
             return 1;
         };
-        for (total, value) in row.values.iter_mut().zip(values) {
+        for (total, value) in row.values.iter_mut().zip(added.values) {
             *total = combination.add(*total, value);
         }
-        row.count += count;
-        row.resets += resets;
-        row.containers += 1;
+        row.count += added.count;
+        row.resets += added.resets;
+        row.containers += added.containers;
         0
     }
 }

@@ -35,6 +35,11 @@ impl Decimal {
         Decimal::Exact { units: i128::from(digits) * step(decimals), decimals }
     }
 
+    /// Returns `None` if there are too many decimals.
+    pub(super) fn exact(units: i128, decimals: u32) -> Option<Decimal> {
+        (decimals <= DECIMALS_MAX).then_some(Decimal::Exact { units, decimals })
+    }
+
     fn of_long(number: &Number) -> Option<Decimal> {
         let (whole, fraction) = number.as_str().split_once('.').unwrap_or((number.as_str(), ""));
         let decimals = u32::try_from(fraction.len()).ok().filter(|decimals| *decimals <= DECIMALS_MAX)?;

@@ -12,10 +12,12 @@ mod cbor;
 mod encoding;
 mod grid;
 pub(crate) mod influx_write;
+mod interleaved;
 mod layout;
 mod line_protocol;
 mod numbers;
-mod options;
+pub(crate) mod options;
+mod periods;
 mod points;
 mod records;
 mod regular;
@@ -32,6 +34,7 @@ pub use options::{OptionSyntax, Options};
 
 use super::{
     Arrival, Format, NewBatch, READINGS_MAX, Reading, TimeZone, Value, Writer,
+    builder::TimeRules,
     place::ErrorLocation,
     shape::{LONG_NAMES, Shape},
     stored,
@@ -86,6 +89,8 @@ struct Context<'a> {
     report: Report,
     /// The zone of the file's local times, once one has been read.
     zone: Option<TimeZone>,
+    /// The names of the columns if rows can come from different meters.
+    columns: Vec<String>,
 }
 
 /// The result of reading text in one format.
@@ -229,7 +234,7 @@ impl Import {
 impl<'a> Context<'a> {
     fn new(options: &'a Options, now: Timestamp) -> Context<'a> {
         let points = Points::new(options.readings_max);
-        Context { options, now, points, report: Report::default(), zone: None }
+        Context { options, now, points, report: Report::default(), zone: None, columns: Vec::new() }
     }
 
     fn read(&mut self, media_type: Option<&str>, bytes: &[u8]) -> Result<Outcome, Refusal> {
@@ -248,9 +253,16 @@ impl<'a> Context<'a> {
                 _ => Ok(Outcome::Unrecognized),
             };
         };
+        let text = match self.options.skipped_lines {
+            Some(count) => without_lines(&text, count).into(),
+            None => text,
+        };
         let trimmed = text.trim();
         let is_json = matches!(shape, Shape::Json | Shape::SenMl | Shape::JsonLines);
         if shape != Shape::Csv && (is_json || records::is_json(trimmed)) {
+            if self.options.is_flat || self.options.time_rules() == TimeRules::None {
+                return Ok(Outcome::Unrecognized);
+            }
             return records::read(trimmed, shape == Shape::SenMl, self);
         }
         if shape != Shape::Csv && line_protocol::is_line_protocol(trimmed) {
@@ -263,11 +275,16 @@ impl<'a> Context<'a> {
         }
         // Prose is stored without readings.
         let is_data = is_declared || trimmed.contains(|c: char| c.is_ascii_digit());
-        table::read(&text, is_data && !is_opaque, self)
+        let is_expected = self.options.is_message && is_declared && !is_binary;
+        table::read(&text, is_data && !is_opaque || is_expected, self)
     }
 
     fn finish(mut self) -> Result<Import, Refusal> {
+        periods::apply(&mut self)?;
         self.points.finish(self.options, &mut self.report)?;
+        if !self.columns.is_empty() && self.options.name_columns.is_empty() {
+            interleaved::check(&self.points, self.options)?;
+        }
         if let Some(zone) = self.zone {
             self.understood("zone", zone);
         }
@@ -294,6 +311,13 @@ impl Report {
             _ => {}
         }
     }
+}
+
+/// Empties the first lines of a text, so that the others keep their numbers.
+fn without_lines(text: &str, count: usize) -> String {
+    let mut lines = text.split_inclusive('\n');
+    let skipped = lines.by_ref().take(count).count();
+    "\n".repeat(skipped) + &lines.collect::<String>()
 }
 
 fn size(readings: &[Reading]) -> usize {

@@ -7,7 +7,7 @@ pub(super) use senml::is_record;
 
 use super::{
     Number, Value,
-    builder::{Builder, StopReason},
+    builder::{Builder, StopReason, TimeRules},
     json::{self, Json, Member},
     place::ErrorLocation,
     time::{self, MeasurementTime, ON_ARRIVAL},
@@ -43,6 +43,14 @@ struct MessageTime<'a> {
     /// The member that holds the time, and is therefore not a reading.
     member: Option<&'a RawValue>,
     place: ErrorLocation<'a>,
+    /// True if a nested object can have another time.
+    is_default: bool,
+}
+
+impl<'a> MessageTime<'a> {
+    fn on_arrival(place: &ErrorLocation<'a>) -> MessageTime<'a> {
+        MessageTime { time: ON_ARRIVAL, member: None, place: *place, is_default: false }
+    }
 }
 
 impl<'b> Members<'b> {
@@ -62,6 +70,10 @@ impl<'b> Members<'b> {
                 {
                     return self.list(&messages, &ErrorLocation::Member(place, name));
                 }
+                if self.builder.time_rules != TimeRules::Released && self.has_value_named_t(&members) {
+                    self.builder.needs_time_rules = true;
+                    return self.values(&members, false, place);
+                }
                 self.message(Json::Object(members), place)
             }
             value => self.message(value, place),
@@ -78,13 +90,7 @@ impl<'b> Members<'b> {
         if may_be_single && is_record(members) {
             return self.record(members, false, place);
         }
-        self.members(
-            members,
-            &MessageTime { time: ON_ARRIVAL, member: None, place: *place },
-            "",
-            place,
-            DEPTH_MAX,
-        )
+        self.members(members, &MessageTime::on_arrival(place), "", place, DEPTH_MAX)
     }
 
     fn list(&mut self, messages: &[&RawValue], place: &ErrorLocation<'_>) -> Result<(), StopReason> {
@@ -103,11 +109,14 @@ impl<'b> Members<'b> {
         let members = match value {
             Json::Object(members) => members,
             _ if self.dialect == JsonDialect::SenMl => return Err(place.reject("not a SenML record").into()),
-            value => {
-                let time = MessageTime { time: ON_ARRIVAL, member: None, place: *place };
-                return self.scalar(value, place, &time, [""; 2]);
-            }
+            value => return self.scalar(value, place, &MessageTime::on_arrival(place), [""; 2]),
         };
+        let rules = self.builder.time_rules;
+        if rules == TimeRules::None && self.dialect != JsonDialect::SenMl {
+            self.builder.needs_time_rules = true;
+            let has_time = members.iter().any(|member| is_time(member) || member.0 == "t");
+            return self.values(&members, !has_time, place);
+        }
         if self.dialect == JsonDialect::SenMl || is_record(&members) {
             return self.record(&members, self.dialect == JsonDialect::SenMl, place);
         }
@@ -119,11 +128,18 @@ impl<'b> Members<'b> {
         {
             Some((name, value)) => {
                 let place = ErrorLocation::Member(place, name);
-                MessageTime { time: time_of(value, &place)?, member: Some(value), place }
+                let time = time_of(value, &place)?;
+                self.check_number(time, name, value, &place)?;
+                MessageTime { time, member: Some(value), place, is_default: false }
+            }
+            None if rules == TimeRules::Own => {
+                let has_nested_time = self.time_below(&members, place, DEPTH_MAX).is_some();
+                self.builder.needs_time_rules |= has_nested_time;
+                MessageTime { is_default: has_nested_time, ..MessageTime::on_arrival(place) }
             }
             None => {
                 let (time, member) = self.time_below(&members, place, DEPTH_MAX).unzip();
-                MessageTime { time: time.unwrap_or(ON_ARRIVAL), member, place: *place }
+                MessageTime { time: time.unwrap_or(ON_ARRIVAL), member, place: *place, is_default: false }
             }
         };
         // ThingsBoard: {"ts": ..., "values": {...}}.
@@ -136,6 +152,38 @@ impl<'b> Members<'b> {
             }
             None => self.members(&members, &time, "", place, DEPTH_MAX),
         }
+    }
+
+    /// Rejects a number that would be a time before 2000. In a new message, it is an uptime or a date without separators.
+    fn check_number(
+        &self,
+        time: MeasurementTime,
+        name: &str,
+        value: &RawValue,
+        place: &ErrorLocation<'_>,
+    ) -> Result<(), Refusal> {
+        let is_new = self.builder.arrival.is_some() && self.builder.time_rules == TimeRules::Own;
+        let is_number = || value.get().bytes().all(|byte| byte.is_ascii_digit() || b"\".".contains(&byte));
+        match time {
+            MeasurementTime::At(at) if is_new && at.0 < time::NEW_YEAR_2000 && is_number() => Err(place.reject(format_args!(
+                "{} would be {at}; if it is a time, add the option time-column={name}, and otherwise time-column=none",
+                value.get()
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the time of a nested object's values, if it has its own. Unlike the time of arrival, it needs no zone.
+    fn own_time<'a>(&self, members: &[Member<'a>], place: &ErrorLocation<'a>) -> Option<MessageTime<'a>> {
+        members.iter().filter(|member| is_time(member) && members.len() > 1).find_map(|(_, value)| {
+            let time = time_of(value, place).ok()?;
+            (matches!(time, MeasurementTime::At(_)) && self.builder.is_past(time)).then_some(MessageTime {
+                time,
+                member: Some(value),
+                place: *place,
+                is_default: true,
+            })
+        })
     }
 
     /// Returns the first plausible time in the nested objects of a message that has no top-level time, as in Shelly's
@@ -190,7 +238,10 @@ impl<'b> Members<'b> {
         let depth = depth.checked_sub(1).ok_or(StopReason::NoReadings)?;
         let above = self.builder.name(place, name)?.map(|name| format!("{name}.")).unwrap_or_default();
         match value {
-            Json::Object(members) => self.members(&members, time, &above, place, depth),
+            Json::Object(members) => {
+                let own = time.is_default.then(|| self.own_time(&members, place)).flatten();
+                self.members(&members, own.as_ref().unwrap_or(time), &above, place, depth)
+            }
             Json::List(values) => values.iter().enumerate().try_for_each(|(at, value)| {
                 self.member([&above, &at.to_string()], value, time, &ErrorLocation::Item(place, at), depth)
             }),

@@ -2,9 +2,10 @@
 
 use super::{
     Value,
-    builder::{Builder, LONG_NAME_MAX, StopReason},
+    builder::{Builder, LONG_NAME_MAX, StopReason, TimeRules},
     json,
     members::{JsonDialect, Members},
+    message,
     number::{CommaMeaning, NumberText},
     place::ErrorLocation,
     sparkplug, table,
@@ -45,7 +46,14 @@ pub(super) fn read(media_type: Option<&str>, bytes: &[u8], builder: &mut Builder
     let as_sent = media_type.filter(|_| shape != Shape::Unknown);
     let type_for = |form: &str| as_sent.unwrap_or(form).to_owned();
     if shape == Shape::Other {
+        let converted = media_type.and_then(message::converted_readings);
+        if let Some(Err(StopReason::Refused(refusal))) = converted.map(|csv| table::read(&csv, builder)) {
+            return Err(refusal);
+        }
         return Ok(type_for(OCTET_STREAM));
+    }
+    if let Some(rules) = media_type.and_then(TimeRules::of) {
+        builder.time_rules = rules;
     }
     if let (Shape::Sparkplug, Some(media_type)) = (shape, media_type) {
         return sparkplug::read(media_type, bytes, builder).map(|()| media_type.to_owned());
@@ -85,6 +93,9 @@ pub(super) fn read(media_type: Option<&str>, bytes: &[u8], builder: &mut Builder
 
 impl Shape {
     pub(super) fn of(media_type: &str) -> Shape {
+        if message::ignores_content(media_type) {
+            return Shape::Other;
+        }
         let essence = media_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
         match essence.as_str() {
             // `curl -d` sends this type regardless of the content.

@@ -77,6 +77,15 @@ pub fn aligned_interval(length: i64, origin: i64, zone: TimeZone) -> Interval {
     Interval { length: Length::Millis(length), zone, origin }
 }
 
+/// Returns the arguments of [`Interval::new`] and [`Interval::in_zone`] that give an interval, if there are any.
+pub fn interval_parts(interval: Interval) -> Option<(XsdDuration, TimeZone)> {
+    let (months, millis) = match interval.length {
+        Length::Millis(millis) => (0, millis.try_into().ok()?),
+        Length::Months(months) => (months.try_into().ok()?, 0),
+    };
+    (interval.origin == MONDAY).then_some((XsdDuration { negative: false, months, millis }, interval.zone))
+}
+
 /// Returns the end of the interval that contains `time`.
 pub fn interval_end(interval: Interval, time: Timestamp) -> Timestamp {
     interval.end(time)

@@ -51,11 +51,24 @@ impl Zone {
 }
 
 /// 2000-01-01T00:00:00Z.
-const NEW_YEAR_2000: i64 = 946_684_800_000;
+pub(super) const NEW_YEAR_2000: i64 = 946_684_800_000;
 
 /// Returns true if a member or column with this name holds the time.
 pub(super) fn is_name(name: &str) -> bool {
     NAMES.iter().any(|known| name.eq_ignore_ascii_case(known))
+}
+
+/// Returns false if a message need not be parsed for timestamps, which is much cheaper to find out.
+pub fn may_have_times(media_type: &str, bytes: &[u8]) -> bool {
+    if media_type != "application/json" {
+        // Content of other media types is almost always a single value.
+        return media_type.contains("json") || media_type.contains("csv");
+    }
+    let is_time = |name: &[u8]| {
+        NAMES.iter().chain(&["t", "bt"]).any(|known| name.eq_ignore_ascii_case(known.as_bytes()))
+    };
+    // An escape sequence can hide a name. Without any, every name is the text between two quotes.
+    bytes.contains(&b'\\') || bytes.split(|byte| *byte == b'"').skip(1).step_by(2).any(is_time)
 }
 
 /// Reads a time: `2026-12-23T12:00:00Z`, `23.12.2026 12:00`, seconds or milliseconds since 1970.

@@ -1,7 +1,12 @@
 //! The consumption per interval and quantity, and how it joins the other columns of summaries.
 
 use super::{
-    Combination, Combined, Number, Totals, decimal::Decimal, footprint::Footprint, reading::Quantity,
+    Combination, Combined, Number, Totals,
+    combine::COLUMNS,
+    decimal::Decimal,
+    fleet_totals::{Amounts, PartialRow},
+    footprint::Footprint,
+    reading::Quantity,
 };
 use banyan_model::Timestamp;
 use std::collections::{BTreeMap, btree_map::Entry};
@@ -50,20 +55,48 @@ impl Usages {
     }
 
     /// Returns the number of rows.
-    pub fn row_count(&self) -> usize {
+    pub(super) fn row_count(&self) -> usize {
         self.0.len()
     }
 
     /// Adds the consumption of another container.
-    pub fn combine(&mut self, other: Usages, combination: Combination) {
-        for (key, usage) in other.0 {
+    pub(super) fn combine(&mut self, other: Usages, combination: Combination) {
+        self.add_all(other.0, combination);
+    }
+
+    /// Adds the consumption of other containers.
+    pub(super) fn add_rows(&mut self, quantity: &Quantity, rows: Vec<PartialRow>, combination: Combination) {
+        let usage =
+            |PartialRow { time, amounts: Amounts([amount, ..]), containers, is_estimated, .. }| {
+                ((time, quantity.clone()), Usage { amount, is_estimated, containers })
+            };
+        self.add_all(rows.into_iter().map(usage), combination);
+    }
+
+    pub(super) fn into_rows(self) -> impl Iterator<Item = (Quantity, Vec<PartialRow>)> {
+        let mut series: BTreeMap<Quantity, Vec<PartialRow>> = BTreeMap::new();
+        for ((time, quantity), Usage { amount, is_estimated, containers }) in self.0 {
+            let mut amounts = Amounts([Decimal::ZERO; COLUMNS.len()]);
+            amounts.0[0] = amount;
+            let row = PartialRow { time, amounts, count: 0, resets: 0, containers, is_estimated };
+            series.entry(quantity).or_default().push(row);
+        }
+        series.into_iter()
+    }
+
+    fn add_all(
+        &mut self,
+        usages: impl IntoIterator<Item = ((Timestamp, Quantity), Usage)>,
+        combination: Combination,
+    ) {
+        for (key, usage) in usages {
             match self.0.entry(key) {
                 Entry::Vacant(entry) => _ = entry.insert(usage),
                 Entry::Occupied(entry) => {
                     let known = entry.into_mut();
                     known.amount = combination.add(known.amount, usage.amount);
                     known.is_estimated |= usage.is_estimated;
-                    known.containers += 1;
+                    known.containers += usage.containers;
                 }
             }
         }
@@ -83,7 +116,7 @@ impl Usages {
     }
 
     /// Like [`Usages::join_totals`], for the rows of many containers.
-    pub fn join_combined(mut self, rows: &mut Vec<Combined>, combination: Combination) {
+    pub(super) fn join_combined(mut self, rows: &mut Vec<Combined>, combination: Combination) {
         let key = |row: &Combined| (row.time, row.quantity.clone());
         let consumed = |usage: Usage| usage.consumed(combination.divisor(usage.containers));
         for row in rows.iter_mut() {

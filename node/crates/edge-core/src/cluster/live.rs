@@ -295,6 +295,7 @@ impl Watch {
     fn representation(&self, instance: MeasuredInstance) -> Representation {
         let MeasuredInstance { id, creation_time, mut content, .. } = instance;
         if let Some(readings_type) = &mut content.content_type {
+            readings_type.truncate(banyan_codec::internal::content_type_of(readings_type).len());
             banyan_codec::internal::set_origin(readings_type, None);
         }
         let address = self.container.child("contentInstances").child(id.as_str());

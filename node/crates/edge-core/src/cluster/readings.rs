@@ -1,13 +1,11 @@
-//! Extracts a container's readings from its instances. The nodes send the instances in measurement order, page by page;
-//! `merge` sorts their readings, and `selected` produces the lines that the client requested.
+//! Extracts a container's readings from its instances. The nodes send the instances in measurement order, page by page,
+//! and [`Selected`] produces the lines that the client requested.
 //!
 //! Only a bounded number of readings, from overlapping instances, is buffered. The next page is fetched once the
 //! connection has consumed the lines of the previous one, as with other listings (docs/decisions/0019).
 
 pub(super) mod fleet;
 mod memory;
-mod merge;
-mod selected;
 
 use super::Forwarder;
 use banyan_client::{Client, RequestError};
@@ -23,9 +21,9 @@ use banyan_model::{
 };
 use banyan_net::FairPermit;
 use banyan_program::internal::on_query_threads;
+use banyan_series::{Selected, hashes};
 use futures_util::stream;
 use memory::QueryMemory;
-use selected::Selected;
 use std::{mem, time::Duration};
 use tokio::time::Instant;
 use tracing::warn;
@@ -109,10 +107,6 @@ async fn run_step<T: Send + 'static>(
     on_query_threads(step).await.map_err(|why| Refusal::new(StatusCode::InternalServerError, why))?
 }
 
-fn hashes(names: &[String]) -> Vec<NameHash> {
-    names.iter().map(|name| NameHash::of(name)).collect()
-}
-
 impl Source {
     /// Charges a page, which may wait for a thread, in addition to `lines_bytes`, and decodes it.
     async fn decode(
@@ -145,14 +139,22 @@ impl Source {
 
     async fn next_page(&mut self) -> Result<ReadingsPage, ResponsePrimitive> {
         self.request.readings = Some(ReadingsRequest::Read(self.selected.query()));
-        let response = self.client.submit(self.request.clone(), Instant::now() + self.timeout).await;
-        match response.unwrap_or_else(|failure| failure.response()) {
-            ResponsePrimitive { body: Body::Readings(page), .. } => Ok(page),
-            ResponsePrimitive { status: StatusCode::Ok, .. } => {
-                let info = "the node's response is not a page of readings".to_owned();
-                Err(ResponsePrimitive { info, ..ResponsePrimitive::status(StatusCode::InternalServerError) })
-            }
-            response => Err(response),
+        fetch_page(&self.client, self.request.clone(), self.timeout).await
+    }
+}
+
+async fn fetch_page(
+    client: &Client,
+    request: RequestPrimitive,
+    timeout: Duration,
+) -> Result<ReadingsPage, ResponsePrimitive> {
+    let response = client.submit(request, Instant::now() + timeout).await;
+    match response.unwrap_or_else(|failure| failure.response()) {
+        ResponsePrimitive { body: Body::Readings(page), .. } => Ok(page),
+        ResponsePrimitive { status: StatusCode::Ok, .. } => {
+            let info = "the node's response is not a page of readings".to_owned();
+            Err(ResponsePrimitive { info, ..ResponsePrimitive::status(StatusCode::InternalServerError) })
         }
+        response => Err(response),
     }
 }

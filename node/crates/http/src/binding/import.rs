@@ -49,7 +49,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             // Most files continue their series. They replace nothing, so there is nothing to count.
             let mut appending = request.clone();
             set_batch(&mut appending, batch, bytes);
-            appending.conditions.if_none_match = vec![ANY_OVERLAP.to_owned()];
+            appending.conditions.if_none_match.push(ANY_OVERLAP.to_owned());
             let response = self.handler.exchange(appending, peer).await.response;
             match response.status {
                 StatusCode::PreconditionFailed => {}
@@ -122,6 +122,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         &self,
         request: RequestPrimitive,
         upload: &Upload,
+        import_options: Option<&str>,
         peer: &Peer,
     ) -> ResponsePrimitive {
         let mut receipt = match upload {
@@ -134,6 +135,9 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             receipt["replaced"] = replaced.into();
         }
         receipt["dryRun"] = true.into();
+        if let Some(options) = import_options {
+            receipt["importOptions"] = options.into();
+        }
         self.if_authorized(request, receipt, peer).await
     }
 

@@ -11,15 +11,11 @@ use crate::{
     handler::{LiveSelection, Selection},
     identity::Identity,
     intake::{self, BufferedBody, DecodeRules},
-    request::{
-        claims::Claims,
-        conditions, criteria, readings, stored, target,
-        upload::{Parameters, Upload},
-    },
+    request::{claims::Claims, conditions, criteria, readings, stored, target, upload::Parameters},
 };
 use banyan_codec::{
     Format,
-    readings::{self as codec_readings, Column, NewBatch, import::Import},
+    readings::{self as codec_readings, Column},
 };
 use banyan_model::{
     Body, Entity, Method, Path, Refusal, RequestPrimitive, ResponsePrimitive, StatusCode,
@@ -50,14 +46,12 @@ pub(super) enum ReadingsPart {
     Fleet,
     /// A live stream of new instances.
     Live(LiveSelection),
-    /// A batch that the client sends; `None` if the batch is rejected.
-    New(Option<NewBatch>),
-    /// A file that the client sends, with its original bytes if they are one valid batch.
-    File(Box<Import>, Option<(NewBatch, Bytes)>),
+    /// The decompressed body of a POST.
+    Upload(Bytes, Box<Parameters>),
+    /// A POST with invalid parameters or an invalid encoding.
+    Malformed,
     /// The decompressed body of an InfluxDB write.
     Lines(Bytes, Box<Parameters>),
-    /// An upload that is only validated.
-    DryRun(Upload),
     /// A DELETE of readings.
     Deletion,
 }
@@ -184,20 +178,19 @@ fn with_upload(
         request.target = request.target.child(READINGS);
     }
     request.readings = Some(ReadingsRequest::Store { span: None, once: true, is_retained: false });
-    let part = match upload(head, &mut request, bytes, bytes_max, is_container) {
+    let part = match upload(head, bytes, bytes_max, is_container) {
         Ok(part) => part,
         Err(refusal) => {
             request.body = Body::Malformed(refusal);
-            ReadingsPart::New(None)
+            ReadingsPart::Malformed
         }
     };
     (request, part)
 }
 
-/// Validates a body with readings, and adds a single batch to the request. A container itself also takes opaque content.
+/// Decompresses a body with readings, and parses its parameters. A container itself also takes opaque content.
 fn upload(
     head: &Parts,
-    request: &mut RequestPrimitive,
     bytes: &Bytes,
     bytes_max: usize,
     is_container: bool,
@@ -213,15 +206,7 @@ fn upload(
         return Ok(ReadingsPart::Lines(bytes, Box::new(parameters)));
     }
     intake::check_readings(&head.headers, &bytes)?;
-    let media_type = head.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
-    Ok(match Upload::read(media_type, &bytes, &parameters)? {
-        upload if parameters.is_dry_run => ReadingsPart::DryRun(upload),
-        Upload::File(import, original) => ReadingsPart::File(import, original),
-        Upload::Batch(batch, bytes) => {
-            readings::set_batch(request, &batch, &bytes);
-            ReadingsPart::New(Some(batch))
-        }
-    })
+    Ok(ReadingsPart::Upload(bytes, Box::new(parameters)))
 }
 
 /// Decides whether a request for another SCL is forwarded immediately, or stored here because its response may come

@@ -1,7 +1,7 @@
 //! Content with readings, and the request that stores it in a container as one contentInstance.
 
 use banyan_codec::{
-    internal::{read_message, set_origin, split_origin},
+    internal::{may_have_times, read_message, set_origin, split_origin},
     readings::{Arrival, NewBatch},
 };
 use banyan_model::{
@@ -75,8 +75,7 @@ pub(crate) fn add_span_at(request: &mut RequestPrimitive, accepted: Option<Times
         }
         _ => return,
     };
-    // Content of other media types is almost always a single value.
-    if accepted.is_none() && !["json", "csv"].iter().any(|form| media_type.contains(form)) {
+    if accepted.is_none() && !may_have_times(media_type, octets) {
         return;
     }
     let arrival = Arrival { at: now(), time: None, zone: None };

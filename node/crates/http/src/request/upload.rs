@@ -5,6 +5,9 @@ use super::{
     readings::read_accepted,
     selection::time_in,
 };
+use banyan_codec::internal::{
+    IMPORT_OPTIONS, declared_type, inherit_options, is_message, read_with_options, with_converted_readings,
+};
 use banyan_codec::readings::{
     Arrival, NewBatch, TimeZone,
     import::{Import, OptionSyntax, Options, senml_json},
@@ -15,12 +18,16 @@ use bytes::Bytes;
 /// Maximum number of readings in an imported file. `banyan put` sends a larger file in several requests.
 const READINGS_MAX: usize = 100_000;
 
+/// ChirpStack adds this parameter to the URL of a webhook. It does not affect the readings.
+const EVENT: &str = "event";
+
 const SENML_CBOR: [&str; 2] = ["application/senml+cbor", "application/sensml+cbor"];
 /// Unsupported encodings of SenML (RFC 8428, 12.3).
 const UNSUPPORTED: [&str; 4] =
     ["application/senml+xml", "application/sensml+xml", "application/senml-exi", "application/sensml-exi"];
 
 /// The parameters of a POST to readings.
+#[derive(Clone)]
 pub(crate) struct Parameters {
     pub(crate) options: Options,
     /// True to report what the body contains without storing it.
@@ -53,7 +60,7 @@ impl Parameters {
             };
             if name == "time" {
                 once(&mut time, &name, value)?;
-            } else if let Some(option) = Options::NAMES.into_iter().find(|option| is_named(option)) {
+            } else if let Some(option) = IMPORT_OPTIONS.into_iter().find(|option| is_named(option)) {
                 options.set(option, &value).map_err(|reason| refuse(&name, &reason))?;
             } else if is_named("dry-run") {
                 let value = match value.as_str() {
@@ -62,14 +69,28 @@ impl Parameters {
                     _ => return Err(refuse(&name, "expected true or false")),
                 };
                 once(&mut is_dry_run, &name, value)?;
-            } else {
-                let names = Options::NAMES.join(", ");
+            } else if name != EVENT {
+                let names = IMPORT_OPTIONS.join(", ");
                 return Err(refuse(&name, &format!("unknown parameter; expected time, {names} or dry-run")));
             }
         }
         let zone = options.zone.unwrap_or(TimeZone::UTC);
         options.time = time.map(|time| time_in("time", &time, now, zone)).transpose()?;
         Ok(Parameters { options, is_dry_run: is_dry_run.unwrap_or(false), now, accepted: None })
+    }
+
+    /// Returns the parameters for a body in a container with these options.
+    pub(crate) fn for_container(
+        &self,
+        options: Option<&str>,
+        bytes: &[u8],
+        may_be_message: bool,
+    ) -> Result<Parameters, Refusal> {
+        let mut parameters = self.clone();
+        if let Some(options) = options {
+            inherit_options(&mut parameters.options, options, bytes, may_be_message)?;
+        }
+        Ok(parameters)
     }
 
     /// Gives readings without a time the time at which another SCL accepted the request, unless the query has one.
@@ -101,16 +122,19 @@ impl Upload {
         if is_one_of(&SENML_CBOR) {
             return Upload::read(Some("application/senml+json"), &senml_json(bytes)?.into(), parameters);
         }
+        let media_type = if is_message(options) { declared_type(media_type, bytes) } else { media_type };
         if let Some(import) = Import::read(media_type, bytes, options, *now)? {
-            let original = import.unchanged(media_type, bytes, *now).map(|(batch, _)| (batch, bytes.clone()));
-            return Ok(Upload::File(Box::new(import), original));
+            let converted =
+                || is_message(options).then(|| with_converted_readings(&import, media_type, bytes))?;
+            let batch = import.unchanged(media_type, bytes, *now).map(|(batch, _)| batch).or_else(converted);
+            return Ok(Upload::File(Box::new(import), batch.map(|batch| (batch, bytes.clone()))));
         }
         let arrival = Arrival {
             at: *now,
             time: options.time,
             zone: options.zone.map(|zone| zone.offset_at(accepted.unwrap_or(*now))),
         };
-        let read = |arrival| NewBatch::read_ahead(media_type, bytes, arrival, options.ahead_ms());
+        let read = |arrival| read_with_options(media_type, bytes, options, arrival);
         Ok(Upload::Batch(read_accepted(arrival, *accepted, read)?, bytes.clone()))
     }
 }

@@ -235,6 +235,8 @@ section! {
         resources_per_subtree_max: u64 resources_per_subtree_max,
         /// Storage quota of each application, scl or other subtree, in bytes. Default 0: no limit.
         subtree_bytes_max: u64,
+        /// Import the messages of all containers, so that every protocol gives the same readings. Default false.
+        import_messages: bool,
         /// Maximum number of searchStrings of one resource. Default 100.
         search_strings_max: u32 search_strings_max,
         /// Maximum size of one searchString in bytes. Default 256.

@@ -198,6 +198,8 @@ impl NodeMonitor {
             "The setting storage.free_bytes_min.",
             self.store.room().free_bytes_min(),
         )?;
+        let help = "Messages that were stored without their readings, because these cannot be read.";
+        page.counter("unreadable_messages", help, self.shards.imports().unreadable.get())?;
         let limits = self.shards.storage_limits();
         let help = "Writes rejected for lack of space, by the setting that limits them.";
         page.counts("storage_rejections", help, "limit", limits.rejections.all())?;

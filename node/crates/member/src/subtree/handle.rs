@@ -66,6 +66,7 @@ pub(super) struct Inner {
     pub(super) watch_budget: banyan_net::Budget,
     pub(super) watch_pacer: Arc<crate::pacer::Pacer<banyan_net::TenantId>>,
     pub(super) limits: Arc<super::storage::StorageLimits>,
+    pub(super) imports: Arc<super::requests::import::Imports>,
     pub(super) quotas: super::storage::QuotaLedger,
     /// Set when this replica cannot read its own state.
     pub(super) failed: OnceLock<()>,

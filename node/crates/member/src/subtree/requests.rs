@@ -4,6 +4,7 @@
 pub(super) mod audit;
 pub(super) mod authorise;
 pub(super) mod broker;
+pub(super) mod import;
 mod onem2m;
 pub(super) mod read;
 pub(super) mod registry;

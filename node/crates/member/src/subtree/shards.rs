@@ -8,6 +8,7 @@ use super::{
     queues::signals::Signals,
     remote_rights::RemoteRights,
     requests::audit::Actors,
+    requests::import::Imports,
     requests::registry::SubtreeRegistry,
     state::{
         cache_budget::CacheBudget,
@@ -71,6 +72,7 @@ struct Node {
     listings: FairPool,
     metrics: Arc<Metrics>,
     limits: Arc<StorageLimits>,
+    imports: Arc<Imports>,
     limit_usage: Arc<LimitUsage>,
     expiry_turns: Arc<super::queues::expiry::Turns>,
     cache_budget: Arc<CacheBudget>,
@@ -98,6 +100,7 @@ impl Shards {
                 listings,
                 metrics: Arc::default(),
                 limits: Arc::default(),
+                imports: Arc::default(),
                 limit_usage: Arc::default(),
                 expiry_turns: Arc::default(),
                 cache_budget: Arc::default(),
@@ -169,6 +172,7 @@ impl Shards {
             watch_budget: node.watch_budget.clone(),
             watch_pacer: node.watch_pacer.clone(),
             limits: node.limits.clone(),
+            imports: node.imports.clone(),
             quotas: QuotaLedger::default(),
             failed: OnceLock::new(),
             released: watch::Sender::new(false),
@@ -276,6 +280,11 @@ impl Shards {
     /// Returns how often a permission could not be decided because another SCL did not respond.
     pub(crate) fn undecided_permissions(&self) -> u64 {
         self.node.rights.undecided().get()
+    }
+
+    /// Returns the setting and the counter for importing messages.
+    pub(crate) fn imports(&self) -> &Imports {
+        &self.node.imports
     }
 
     /// Returns the storage quota and the counters of rejections.

@@ -33,6 +33,8 @@ pub struct NewMessage {
     pub annotations: Annotations,
     /// The names of the readings.
     pub names: NameSet,
+    /// The searchStrings of the instance.
+    pub search_strings: Vec<String>,
 }
 
 impl NewMessage {
@@ -44,6 +46,7 @@ impl NewMessage {
             is_retained: false,
             annotations: Annotations::default(),
             names: NameSet::default(),
+            search_strings: Vec::new(),
         }
     }
 }
@@ -98,7 +101,7 @@ impl<'a, V: TreeView> Transaction<'a, V> {
         container: &Path,
         message: NewMessage,
     ) -> Result<Result<u64, Refusal>, V::Error> {
-        let NewMessage { content, span, is_retained, annotations, names } = message;
+        let NewMessage { content, span, is_retained, annotations, names, search_strings } = message;
         let Some(mut target) = Target::find(&self.writer, container)? else {
             return Ok(Err(Refusal::not_found()));
         };
@@ -122,7 +125,7 @@ impl<'a, V: TreeView> Transaction<'a, V> {
             creation_time: created,
             last_modified_time: created,
             delay_tolerance: None,
-            search_strings: Vec::new(),
+            search_strings,
             content_types: content.content_type.iter().cloned().collect(),
             content_size,
             content,

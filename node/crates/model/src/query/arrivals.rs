@@ -143,7 +143,7 @@ pub fn window<V: TreeView>(
             page.next = Some(instance.sequence);
             return ControlFlow::Break(());
         }
-        bytes += instance.content_size;
+        bytes += instance.content_size + crate::forwarded::added_bytes(&instance);
         let has_readings = envelope::readings_type(&instance) != Some("");
         let mut instance = as_arrived(instance);
         if !has_readings {

@@ -354,7 +354,7 @@ impl<V: TreeView> Search<'_, V> {
                 }
                 (None, None) => break,
             };
-            bytes += instance.content_size;
+            bytes += instance.content_size + crate::forwarded::added_bytes(&instance);
             let has_readings = envelope::readings_type(&instance) != Some("");
             let mut instance = measured(instance);
             if !has_readings {

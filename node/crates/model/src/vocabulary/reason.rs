@@ -58,11 +58,13 @@ pub enum Reason {
     UnknownKeyOperation,
     /// A quota allows no further growth, although the originator has the permission.
     QuotaReached,
+    /// The edge must read an upload again, with the options of its container.
+    OtherImportOptions,
 }
 
 impl Reason {
     /// All reasons. Each precedes the more general ones that also match its text.
-    pub const ALL: [Reason; 22] = [
+    pub const ALL: [Reason; 23] = [
         Reason::NoPermission,
         Reason::LacksOperation,
         Reason::HiddenTarget,
@@ -85,6 +87,7 @@ impl Reason {
         Reason::UnusableSclId,
         Reason::UnknownKeyOperation,
         Reason::QuotaReached,
+        Reason::OtherImportOptions,
     ];
 
     const fn definition(self) -> (StatusCode, &'static str) {
@@ -114,6 +117,7 @@ impl Reason {
             Reason::UnusableSclId => (StatusCode::Conflict, "scl_id: "),
             Reason::UnknownKeyOperation => (StatusCode::BadRequest, "question: missing or unknown"),
             Reason::QuotaReached => (StatusCode::Forbidden, "quota reached: "),
+            Reason::OtherImportOptions => (StatusCode::Conflict, "the container has the import options "),
         }
     }
 

@@ -4,9 +4,9 @@
 //! size of a batch, or is a Sparkplug B message. No payload is rejected: a bridge would resend it and block all later messages.
 
 mod births;
-mod json_times;
 mod sparkplug_topic;
 
+use banyan_codec::internal::may_have_times;
 use banyan_codec::readings::{
     Arrival, READINGS_MAX,
     sparkplug::{self, Definitions},
@@ -110,13 +110,13 @@ impl Classifier {
         if !has_readings {
             return Classification::untimed(content_type, "");
         }
-        if content_type == "application/json" && json_times::is_owntracks(payload) {
+        if content_type == "application/json" && is_owntracks(payload) {
             let parsed = Classification::parse(content_type, banyan_codec::internal::OWNTRACKS, payload);
             if parsed.span.is_some() {
                 return parsed;
             }
         }
-        if may_have_times(content_type, payload) {
+        if may_have_times(content_type, payload) || sparkplug::is_media_type(content_type) {
             return Classification::parse(content_type, content_type, payload);
         }
         // A reading takes at least one byte, so a shorter payload cannot have too many.
@@ -158,16 +158,10 @@ fn is_acceptable(content_type: &str) -> bool {
         && !content_type.contains(|c: char| c.is_control() || is_noncharacter(c))
 }
 
-/// Returns false if a payload need not be parsed for timestamps.
-fn may_have_times(media_type: &str, payload: &[u8]) -> bool {
-    match media_type {
-        "application/json" => json_times::may_have_times(payload),
-        "text/plain" | "application/octet-stream" => false,
-        // Content of other media types is almost always a single value.
-        _ => {
-            media_type.contains("json") || media_type.contains("csv") || sparkplug::is_media_type(media_type)
-        }
-    }
+/// Returns true for a message of OwnTracks that has a time.
+fn is_owntracks(json: &[u8]) -> bool {
+    json.first() == Some(&b'{')
+        && [&b"\"tst\":"[..], b"\"_type\":"].iter().all(|name| memchr::memmem::find(json, name).is_some())
 }
 
 #[cfg(test)]

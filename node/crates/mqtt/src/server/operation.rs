@@ -18,7 +18,7 @@ impl Cluster {
         payload: Bytes,
         content: Classification,
     ) -> Box<v1::MqttPublish> {
-        let Destination { address, entity, may_create, full_topic, retention } = destination;
+        let Destination { address, entity, may_create, full_topic, retention, import_options } = destination;
         let creation = v1::MqttCreation {
             instances_max: retention.instances_max,
             age_seconds_max: retention.age_seconds_max,
@@ -36,6 +36,7 @@ impl Cluster {
             span: content.span.map(Into::into),
             queue: self.queue.filter(|_| envelope.qos > QoS::AtMostOnce as u32),
             envelope: v1::MqttEnvelope { full_topic, ..envelope }.encode_to_vec().into(),
+            import_options,
             creation: may_create.then_some(creation),
             ..Default::default()
         })

@@ -75,8 +75,8 @@ impl Namespace {
             (None, Scope::Foreign) => return Err(NOT_LOCAL),
         };
         let Location { address, full_names } = location;
-        let retention = self.rules.retention.of(topic);
-        Ok(Destination { address, entity, may_create, full_topic: full_names, retention })
+        let (retention, import_options) = self.rules.retention.of(topic);
+        Ok(Destination { address, entity, may_create, full_topic: full_names, retention, import_options })
     }
 
     /// Returns patterns that match the containers of a wildcard filter, without renaming, and the entities that read them.

@@ -2,6 +2,7 @@
 
 use super::{invalid_setting, levels::LevelFilter};
 use crate::config::Mqtt;
+use banyan_codec::internal::message_options;
 use banyan_edge_core::config::ConfigError;
 
 const SECONDS_PER_DAY: u64 = 24 * 60 * 60;
@@ -30,7 +31,7 @@ pub struct Retention {
 /// The rules from the settings and the built-in ones, of which the first match applies.
 #[derive(PartialEq, Eq, Debug, Default)]
 pub(super) struct RetentionRules {
-    rules: Vec<(LevelFilter, Retention)>,
+    rules: Vec<(LevelFilter, Retention, Option<String>)>,
     other_topics: Retention,
 }
 
@@ -38,7 +39,7 @@ impl RetentionRules {
     pub(super) fn new(settings: &Mqtt) -> Result<RetentionRules, ConfigError> {
         let seconds = |days: u32| u64::from(days) * SECONDS_PER_DAY;
         let age_seconds_max = seconds(settings.age_days_max);
-        let mut rules = vec![(LevelFilter::parse("$sparkplug/#")?, CERTIFICATES)];
+        let mut rules = vec![(LevelFilter::parse("$sparkplug/#")?, CERTIFICATES, None)];
         let parse = |setting, text| {
             LevelFilter::parse(text).map_err(|error| invalid_setting(setting, text, error.why))
         };
@@ -53,7 +54,11 @@ impl RetentionRules {
                 bytes_max: rule.bytes_max.unwrap_or(0),
                 has_readings: rule.readings.unwrap_or(true),
             };
-            rules.push((parse("mqtt.keep.topics", &rule.topics)?, retention));
+            if let Some(options) = &rule.import_options {
+                message_options(options)
+                    .map_err(|error| invalid_setting("mqtt.keep.import_options", options, &error.info))?;
+            }
+            rules.push((parse("mqtt.keep.topics", &rule.topics)?, retention, rule.import_options.clone()));
         }
         let ignored = Retention {
             instances_max: IGNORED_INSTANCES_MAX,
@@ -62,20 +67,20 @@ impl RetentionRules {
             has_readings: false,
         };
         for filter in &settings.ignored_topics {
-            rules.push((parse("mqtt.ignored_topics", filter)?, ignored));
+            rules.push((parse("mqtt.ignored_topics", filter)?, ignored, None));
         }
         for filter in ["spBv1.0/+/NBIRTH/+", "spBv1.0/+/DBIRTH/+/+"] {
             for prefix in ["", "+/", "$apps/+/"] {
-                rules.push((LevelFilter::parse(&format!("{prefix}{filter}"))?, BIRTHS));
+                rules.push((LevelFilter::parse(&format!("{prefix}{filter}"))?, BIRTHS, None));
             }
         }
         let other_topics = Retention { instances_max: 0, age_seconds_max, bytes_max: 0, has_readings: true };
         Ok(RetentionRules { rules, other_topics })
     }
 
-    /// Returns the retention of a topic as it was published.
-    pub(super) fn of(&self, topic: &str) -> Retention {
-        let rule = self.rules.iter().find(|(filter, _)| filter.matches(topic));
-        rule.map_or(self.other_topics, |(_, retention)| *retention)
+    /// Returns the retention and the import options of a topic as it was published.
+    pub(super) fn of(&self, topic: &str) -> (Retention, Option<String>) {
+        let rule = self.rules.iter().find(|(filter, ..)| filter.matches(topic));
+        rule.map_or((self.other_topics, None), |(_, retention, options)| (*retention, options.clone()))
     }
 }

@@ -1,7 +1,11 @@
 //! The options of an import, which are both command-line flags and query parameters.
 
-use crate::readings::{FORECAST_MAX_MS, TimeZone, builder::AHEAD_MAX, duration};
-use banyan_model::Timestamp;
+use crate::readings::{
+    FORECAST_MAX_MS, TimeZone,
+    builder::{AHEAD_MAX, TimeRules},
+    duration,
+};
+use banyan_model::{Refusal, Timestamp, internal::percent_decode};
 use encoding_rs::Encoding;
 
 /// How an error message spells an option.
@@ -36,8 +40,42 @@ pub struct Options {
     pub(super) is_second_pass: Option<bool>,
     /// Nanoseconds per unit of a line protocol timestamp.
     pub(super) precision: Option<i128>,
+    pub(super) skipped_lines: Option<usize>,
+    /// The length of the numbered periods of a day.
+    pub(super) period_ms: Option<i64>,
+    /// The length of the intervals whose ends the times are.
+    pub(super) interval_end_ms: Option<i64>,
+    /// True if JSON is read member by member, without a search for records.
+    pub(super) is_flat: bool,
+    is_untimed: bool,
+    /// True for a message to a container that has options.
+    pub(super) is_message: bool,
+    /// The names of the options that are set.
+    given: Vec<String>,
     syntax: OptionSyntax,
 }
+
+/// The names that [`Options::set`] accepts.
+pub const IMPORT_OPTIONS: [&str; 13] = [
+    "zone",
+    "time-column",
+    "time-format",
+    "name-column",
+    "decimal",
+    "encoding",
+    "repeated-hour",
+    "precision",
+    "ahead",
+    "skip-lines",
+    "period",
+    "interval-end",
+    "layout",
+];
+
+/// Maximum size of an upload that counts as a message, whose bytes are kept.
+const MESSAGE_BYTES_MAX: usize = 32 << 10;
+/// The start of Banyan's own exports, and of the parts in which `banyan put` sends a file.
+const EXPORT_HEADER: &[u8] = b"time,name,value,unit\n";
 
 const PRECISIONS: [(&str, i128); 9] = [
     ("n", 1),
@@ -52,7 +90,7 @@ const PRECISIONS: [(&str, i128); 9] = [
 ];
 
 impl Options {
-    /// The names that [`Options::set`] accepts.
+    /// The names that [`Options::set`] accepts in every release.
     pub const NAMES: [&str; 9] = [
         "zone",
         "time-column",
@@ -80,6 +118,13 @@ impl Options {
             encoding: None,
             is_second_pass: None,
             precision: None,
+            skipped_lines: None,
+            period_ms: None,
+            interval_end_ms: None,
+            is_flat: false,
+            is_untimed: false,
+            is_message: false,
+            given: Vec::new(),
             syntax,
         }
     }
@@ -94,7 +139,30 @@ impl Options {
         };
         let column = || Some(value.trim().to_owned()).filter(|name| !name.is_empty());
         let invalid_column = || invalid("column", "a name, or a position counted from 1");
+        let length = || {
+            let span = duration(value).filter(|span| span.months == 0 && !span.negative);
+            let millis = span.and_then(|span| i64::try_from(span.millis).ok());
+            millis
+                .filter(|millis| (60_000..=AHEAD_MAX / 2).contains(millis))
+                .ok_or_else(|| invalid("duration", "one from 1m to 12h"))
+        };
+        if !self.given.iter().any(|given| given == name) {
+            self.given.push(name.to_owned());
+        }
         match name {
+            "skip-lines" => {
+                once(&mut self.skipped_lines, value.parse().map_err(|_| invalid("count", "a whole number"))?)
+            }
+            "period" => once(&mut self.period_ms, length()?),
+            "interval-end" => once(&mut self.interval_end_ms, length()?),
+            "layout" => {
+                self.is_flat = value == "flat";
+                if self.is_flat || value == "auto" { Ok(()) } else { Err(invalid("layout", "auto or flat")) }
+            }
+            "time-column" if value == "none" => {
+                self.is_untimed = true;
+                Ok(())
+            }
             "zone" => {
                 // In a query, a space can only come from an unescaped `+`.
                 let zone = TimeZone::parse(&value.replace(' ', "+"));
@@ -148,6 +216,37 @@ impl Options {
             || !self.name_columns.is_empty()
             || self.time_format.is_some()
             || self.decimal.is_some()
+            || self.skipped_lines.is_some()
+            || self.period_ms.is_some()
+            || self.interval_end_ms.is_some()
+    }
+
+    pub(crate) fn changes_times(&self) -> bool {
+        self.zone.is_some() || self.ahead_ms.is_some()
+    }
+
+    pub(in crate::readings) fn time_rules(&self) -> TimeRules {
+        match (self.is_untimed, self.is_message) {
+            (true, _) => TimeRules::None,
+            (false, true) => TimeRules::Own,
+            (false, false) => TimeRules::Released,
+        }
+    }
+
+    /// Sets the options in a query that are not set yet.
+    fn inherit(&mut self, query: &str) -> Result<(), Refusal> {
+        let own = self.given.clone();
+        for pair in query.split('&').filter(|pair| !pair.is_empty()) {
+            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+            // A pattern such as `%d/%m/%Y` need not be escaped.
+            let value = percent_decode(value, false).unwrap_or_else(|| value.to_owned());
+            if !own.iter().any(|own| own == name) {
+                self.set(name, &value).map_err(|why| {
+                    Refusal::attribute("import-options", format_args!("{}: {why}", super::quoted(name)))
+                })?;
+            }
+        }
+        Ok(())
     }
 
     /// Returns an option with an example value, as the user would write it.
@@ -163,6 +262,39 @@ impl Options {
             OptionSyntax::Query => format!("?{name}={}", value.replace('%', "%25").replace(' ', "%20")),
         }
     }
+}
+
+/// Returns the options for the messages of a container.
+///
+/// # Errors
+/// An option is unknown or invalid.
+pub fn message_options(of_container: &str) -> Result<Options, Refusal> {
+    let mut options = Options { allows_opaque: true, is_message: true, ..Options::new(OptionSyntax::Query) };
+    options.readings_max = crate::readings::READINGS_MAX;
+    options.inherit(of_container).map(|()| options)
+}
+
+/// Adds the options of a container to those of an upload, which take precedence. They do not apply to Banyan's own CSV.
+/// `may_be_message` is false if the upload cannot be stored with a readings type.
+///
+/// # Errors
+/// As for [`message_options`].
+pub fn inherit_options(
+    options: &mut Options,
+    of_container: &str,
+    bytes: &[u8],
+    may_be_message: bool,
+) -> Result<(), Refusal> {
+    if bytes.starts_with(EXPORT_HEADER) {
+        return Ok(());
+    }
+    options.is_message = may_be_message && bytes.len() <= MESSAGE_BYTES_MAX;
+    options.inherit(of_container)
+}
+
+/// Returns true if the original bytes of an upload with these options are kept.
+pub fn is_message(options: &Options) -> bool {
+    options.is_message
 }
 
 fn once<T>(option: &mut Option<T>, value: T) -> Result<(), String> {

@@ -133,6 +133,37 @@ impl Points {
         Ok(())
     }
 
+    /// Returns the position, the name, the column, the time and the value of each reading.
+    pub(super) fn cells(&self) -> impl Iterator<Item = (u32, &str, &str, Timestamp, &Value)> {
+        self.points.iter().map(|point| {
+            let Series { name, column, .. } = &self.series[point.series.0 as usize];
+            (point.position, name.as_deref().unwrap_or_default(), &**column, point.time, &point.value)
+        })
+    }
+
+    /// Gives each reading the name and time that `place` returns for its position, name, column and time, or removes it.
+    pub(super) fn relocate(
+        &mut self,
+        place: impl Fn(u32, &str, &str, Timestamp) -> Result<Option<(String, Timestamp)>, Refusal>,
+    ) -> Result<(), Refusal> {
+        let (points, series) = (std::mem::take(&mut self.points), std::mem::take(&mut self.series));
+        self.numbers.clear();
+        for point in points {
+            let Series { name, column, .. } = &series[point.series.0 as usize];
+            let name = name.as_deref().unwrap_or_default();
+            if let Some((name, time)) = place(point.position, name, column, point.time)? {
+                let series = self.series_id(&name, column)?;
+                self.add(point.position.into(), time, series, point.value, point.unit)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes all times earlier.
+    pub(super) fn move_back(&mut self, millis: i64) {
+        self.points.iter_mut().for_each(|point| point.time.0 -= millis);
+    }
+
     /// Sorts the readings by time, and removes or rejects those with the same name and time.
     pub(super) fn finish(&mut self, options: &Options, report: &mut Report) -> Result<(), Refusal> {
         self.points.sort_by_key(Point::key);
@@ -186,10 +217,13 @@ impl Points {
         else {
             return Ok(());
         };
-        // Text names a series better than a number does.
-        let mut columns: Vec<(bool, &str)> = labels
+        // An identifier names a series better than a flag does, and text better than a number.
+        let rank = |chunk: &[Point]| {
+            (!words::is_identifier(column(chunk)), !matches!(chunk[0].value, Value::Text(_)))
+        };
+        let mut columns: Vec<((bool, bool), &str)> = labels
             .iter()
-            .map(|chunk| (!matches!(chunk[0].value, Value::Text(_)), column(chunk)))
+            .map(|chunk| (rank(chunk), column(chunk)))
             .collect::<BTreeSet<_>>()
             .into_iter()
             .collect();

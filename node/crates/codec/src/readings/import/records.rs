@@ -8,7 +8,7 @@ mod tables;
 use super::{
     Context, Options, Outcome,
     line_protocol::series_name,
-    listed, numbers,
+    listed, numbers, periods,
     points::Repeats,
     quoted,
     stamp::{self, Stamp},
@@ -86,10 +86,17 @@ fn is_standard(text: &str, options: &Options) -> bool {
     let is_time = |(name, value): &Member<'_>| time::is_name(name) && is_absolute(value);
     let is_label = |member: &Member<'_>| {
         !is_time(member)
-            && (member.1.get().starts_with('"') || words::is_identifier(&member.0) || member.0 == "tags")
+            && (member.1.get().starts_with('"')
+                || has_nested_text(member.1)
+                || words::is_identifier(&member.0)
+                || member.0 == "tags")
     };
     members::is_record(&members) && !members.iter().any(|member| time::is_name(&member.0) && !is_time(member))
         || members.iter().any(is_time) && !members.iter().any(is_label)
+}
+
+fn has_nested_text(value: &RawValue) -> bool {
+    search::object(value).is_some_and(|members| members.iter().any(|(_, value)| value.get().starts_with('"')))
 }
 
 fn read_document(document: &RawValue, context: &mut Context<'_>) -> Result<Outcome, Refusal> {
@@ -187,6 +194,12 @@ fn read_list(list: &List<'_>, position: &mut u64, context: &mut Context<'_>) -> 
     }
     if is_standard && list.records.iter().all(|record| members::is_record(record)) {
         context.points.repeats = Repeats::Keep;
+    } else if let Some(first) = list.records.first().filter(|_| !is_summary) {
+        let names = first.iter().map(|(name, _)| &**name).filter(|name| !time_members.contains(name));
+        if !list.is_message && stamps.iter().flatten().all(|stamp| stamp.clock.is_none()) {
+            periods::check_absent(names.clone(), options)?;
+        }
+        context.columns.extend(names.map(str::to_owned));
     }
 
     let mut builder = Builder::new(context.now, None);
@@ -201,8 +214,8 @@ fn read_list(list: &List<'_>, position: &mut u64, context: &mut Context<'_>) -> 
         let values: Vec<Member<'_>> = record.iter().filter(is_value).cloned().collect();
         for Reading { name, value, unit, .. } in readings(&values, &place, &mut builder)? {
             let column = name.as_deref().unwrap_or_default();
-            if column == list.time {
-                // The original of a nested time.
+            if column == list.time || options.name_columns.iter().any(|nested| nested == column) {
+                // The original of a nested time or name.
                 continue;
             }
             // Many web APIs put numbers in strings. In the standard forms, a string is text.
@@ -297,8 +310,7 @@ fn readings(
 /// Returns the values of the name columns, joined by dots.
 fn label(record: &[Member<'_>], options: &Options) -> Result<String, Refusal> {
     let value = |column: &String| {
-        let value = record.iter().find(|(name, _)| name == column).and_then(|(_, value)| scalar_text(value));
-        value.ok_or_else(|| {
+        search::member_at(record, column).and_then(scalar_text).ok_or_else(|| {
             let names = listed(record.iter().map(|(name, _)| name));
             Refusal::attribute(
                 "name-column",
@@ -311,8 +323,7 @@ fn label(record: &[Member<'_>], options: &Options) -> Result<String, Refusal> {
 
 /// Returns the text of a record's member, which is empty if the member is missing.
 fn member_text(record: &[Member<'_>], wanted: &str) -> String {
-    let value = record.iter().find(|(name, _)| name == wanted).and_then(|(_, value)| scalar_text(value));
-    value.unwrap_or_default().into_owned()
+    search::member_at(record, wanted).and_then(scalar_text).unwrap_or_default().into_owned()
 }
 
 /// Returns the text of a string, or the digits of a number.

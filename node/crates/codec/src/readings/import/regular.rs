@@ -1,6 +1,6 @@
 //! Imports a [regular](crate::readings::regular) table without the search for its layout, with the same result.
 
-use super::{Context, points::Repeats, time_columns::PERIODS_MIN, timeline, words};
+use super::{Context, periods::PERIODS_MIN, points::Repeats, timeline, words};
 use crate::readings::{Reading, regular::Regular};
 use banyan_model::Refusal;
 
@@ -17,6 +17,9 @@ pub(super) fn read(bytes: &[u8], context: &mut Context<'_>) -> Result<bool, Refu
     }
     for (property, value) in [("format", "CSV"), ("separator", ","), ("header", "line 1"), ("time", "time")] {
         context.understood(property, value);
+    }
+    if !table.is_list() {
+        context.columns = table.columns().map(str::to_owned).collect();
     }
     let points = &mut context.points;
     points.repeats = Repeats::Keep;

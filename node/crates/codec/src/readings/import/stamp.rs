@@ -3,7 +3,8 @@
 
 mod cursor;
 
-use crate::readings::time::SECONDS_MIN;
+use crate::readings::{TimeZone, time::SECONDS_MIN};
+use banyan_model::Timestamp;
 use cursor::Cursor;
 use jiff::{civil, fmt::strtime::BrokenDownTime};
 
@@ -171,6 +172,18 @@ impl Stamp {
     pub(super) fn with_hour(self, hour: &str) -> Option<Stamp> {
         let hour = Some(hour).filter(|hour| hour.len() <= 2 && is_digits(hour))?.parse::<i64>().ok()?;
         (self.clock.is_none() && hour <= 24).then_some(Stamp { clock: Some(hour * HOUR), ..self })
+    }
+
+    /// Returns true if the UTC offset contradicts the zone, and can be the end of an interval such as `10:00-11:00`.
+    pub(super) fn has_end(self, text: &str, zone: Option<TimeZone>) -> bool {
+        let (Stamp { clock: Some(clock), offset: Some(offset @ ..0), .. }, Some(zone)) = (self, zone) else {
+            return false;
+        };
+        let is_of_zone = |day: i64| zone.local(Timestamp(day * DAY + clock - offset)) == day * DAY + clock;
+        (1..=HOUR).contains(&(-offset - clock))
+            && text.matches(':').count() == 2
+            && !text.contains('T')
+            && !matches!(self.date, Date::Known(day) if is_of_zone(day))
     }
 
     fn at(millis: i64, offset: Option<i64>) -> Stamp {

@@ -54,7 +54,11 @@ pub(super) fn is_row(line: &str) -> bool {
 /// Returns true for a file that has only a header.
 pub(super) fn is_header(text: &str) -> bool {
     let cells = || text.split(['\t', ';', ',']).map(|cell| cell.trim().trim_matches('"'));
-    text.ends_with('\n')
+    let starts_with_time = || {
+        cells().next().is_some_and(time_columns::is_standard_name)
+            && !text.contains(|c: char| c.is_ascii_digit())
+    };
+    (text.ends_with('\n') || starts_with_time())
         && cells().count() > 1
         && cells().any(|cell| words::is_numeric_time(cell) || words::is_start(cell))
 }
@@ -177,8 +181,15 @@ impl<'g> Table<'g> {
 
     fn read(&self, context: &mut Context<'_>) -> Result<(), Refusal> {
         let options = context.options;
-        let stamps: Vec<Option<Stamp>> =
+        let mut stamps: Vec<Option<Stamp>> =
             self.rows().map(|row| self.times.start.stamp(row, options)).collect();
+        // The timeline recognizes intervals by their different ends, which a single one does not have.
+        let has_end = |(row, stamp): (Row<'_>, &Option<Stamp>)| {
+            stamp.is_some_and(|stamp| stamp.has_end(&self.times.start.text(row), options.zone))
+        };
+        if self.rows().zip(&stamps).all(has_end) {
+            stamps.iter_mut().flatten().for_each(|stamp| stamp.offset = None);
+        }
         let columns = self.columns(&stamps, context)?;
         let mut labels: HashMap<String, usize> = HashMap::new();
         let mut label_number = |row| {
@@ -195,6 +206,9 @@ impl<'g> Table<'g> {
             context.points.repeats = Repeats::Keep;
         }
 
+        if !self.is_list && !self.is_summary {
+            context.columns = columns.iter().map(|column| column.name.clone()).collect();
+        }
         let has_numbers = columns.iter().any(|column| column.kind.is_numeric);
         let is_source = |column: &&Column| words::is_source(&column.name, column.kind.is_numeric);
         for column in columns.iter().filter(is_source).filter(|_| has_numbers && self.name_columns.is_empty())

@@ -4,7 +4,7 @@ use super::{
     Options,
     grid::{Grid, Row},
     layout::Layout,
-    listed, numbers, quoted,
+    listed, periods, quoted,
     stamp::{self, Date, Stamp},
     words,
 };
@@ -14,8 +14,6 @@ use std::borrow::Cow;
 
 /// Number of rows from which the roles of the columns are decided.
 const SAMPLE_ROWS: usize = 200;
-/// Fewer numbered columns than this are channels, not the periods of a day.
-pub(super) const PERIODS_MIN: usize = 23;
 
 /// Columns whose cells, joined by spaces, form a timestamp.
 #[derive(Clone, PartialEq, Eq)]
@@ -144,7 +142,9 @@ pub(super) fn choose(
             options.spelled("time-column", candidates[0].name),
         ))
     })?;
-    check_days(layout, start, &sample)?;
+    if start.stamps.iter().flatten().all(|stamp| stamp.clock.unwrap_or(0) == 0) {
+        periods::check_absent(layout.names.iter().map(String::as_str), options)?;
+    }
     let is_clock = |column: &usize| {
         !start.columns.columns.contains(column)
             && (words::is_time_of_day(name(*column))
@@ -152,12 +152,16 @@ pub(super) fn choose(
             && is_mostly(&|row| row.cell(*column).starts_with(|c: char| c.is_ascii_digit()))
     };
     let is_date = start.stamps.iter().flatten().all(|stamp| stamp.clock.is_none());
-    if let Some(clock) = (0..layout.names.len()).find(is_clock).filter(|_| is_date && chosen.is_none()) {
+    if let Some(clock) = (0..layout.names.len())
+        .find(is_clock)
+        .filter(|_| is_date && chosen.is_none() && options.period_ms.is_none())
+    {
         let date = options.spelled("time-column", start.name);
         return Err(ErrorLocation::Top.reject(format_args!(
-            "{} may have the time of day. If it does, add {date} and {}. If not, add only {date}",
+            "{} may have the time of day. If it does, add {date} and {}. If not, add only {date}. If it counts from 1, add {}",
             quoted(name(clock)),
             options.spelled("time-column", name(clock)),
+            options.spelled("period", "1h"),
         )));
     }
     let is_other = |other: &&Candidate<'_>| other.columns != start.columns;
@@ -230,32 +234,4 @@ fn best<'c, 'n>(candidates: &'c [Candidate<'n>]) -> Option<&'c Candidate<'n>> {
     };
     let is_standard = is_standard_name(first.name) && left[1..].iter().all(|other| other.name != first.name);
     (left.iter().all(is_same) || is_standard).then_some(first)
-}
-
-/// Rejects a table of days that has the time of day elsewhere, because all its values would be stored at midnight.
-fn check_days(layout: &Layout, time: &Candidate<'_>, sample: &[Row<'_>]) -> Result<(), Refusal> {
-    if time.stamps.iter().flatten().any(|stamp| stamp.clock.unwrap_or(0) != 0) {
-        return Ok(());
-    }
-    let has_clock = |name: &str| name.split(|c: char| !c.is_ascii_digit() && c != ':').any(stamp::is_clock);
-    let is_numbered = |name: &str| name.contains(|c: char| c.is_ascii_digit());
-    let clocks = layout.names.iter().filter(|name| has_clock(name)).count();
-    let has_values =
-        sample.iter().any(|row| row.cells().filter(|cell| numbers::is_number(cell)).count() >= PERIODS_MIN);
-    let numbered = layout
-        .names
-        .iter()
-        .filter(|name| is_numbered(name))
-        .map(|name| name.replace(|c: char| c.is_ascii_digit(), ""));
-    let numbered: Vec<String> = numbered.collect();
-    let is_periodic = numbered
-        .last()
-        .is_some_and(|last| numbered.iter().filter(|name| *name == last).count() >= PERIODS_MIN);
-    if clocks >= 3 || has_values && is_periodic {
-        return Err(ErrorLocation::Top.reject(
-            "the table has one row per day and one column per time of day, which is not supported; reshape it to one row \
-             per time",
-        ));
-    }
-    Ok(())
 }

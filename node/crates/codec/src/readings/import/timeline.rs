@@ -88,9 +88,11 @@ impl Problem {
                 options.spelled("zone", "+01:00")
             ),
             Problem::Repeated => format!(
-                "{text} occurs twice in this time zone, and the file has this hour only once; choose with {} or {}",
+                "{text} occurs twice in this time zone, and the file has this hour only once; choose with {} or {}, or \
+                 separate several series with {}",
                 options.spelled("repeated-hour", "first"),
                 options.spelled("repeated-hour", "second"),
+                options.spelled("name-column", "NAME"),
             ),
             Problem::Future => format!(
                 "more than {} ahead of the server clock: {text}; for prices or forecasts, allow enough time, as in {}",

@@ -1,6 +1,6 @@
 //! SenML records (RFC 8428) and their short forms: `{"v": 5, "u": "kW"}` or `{"value": 5, "unit": "kW"}`.
 
-use super::{Members, number, open, scalar, time_of};
+use super::{JsonDialect, Members, number, open, scalar, time_of};
 use crate::readings::{
     Number, Value,
     builder::StopReason,
@@ -48,6 +48,19 @@ pub(in crate::readings) fn is_record(members: &[Member<'_>]) -> bool {
 }
 
 impl Members<'_> {
+    /// Returns true for a message such as `{"t": 21.5, "v": 3.3}`, which only resembles a record with a relative time.
+    pub(super) fn has_value_named_t(&self, members: &[Member<'_>]) -> bool {
+        let is_small = |(name, value): &Member<'_>| {
+            name == "t" && value.get().parse().is_ok_and(|seconds: f64| seconds < SECONDS_MIN)
+        };
+        let is_label = |(name, _): &Member<'_>| matches!(&**name, "n" | "bn" | "bt" | "u");
+        self.dialect != JsonDialect::SenMl
+            && self.base.time == 0.0
+            && members.iter().any(is_small)
+            && is_record(members)
+            && !members.iter().any(is_label)
+    }
+
     /// Adds the readings of a record. `is_strict` is true if the media type is SenML.
     pub(super) fn record(
         &mut self,

@@ -23,7 +23,7 @@ const PARAMETERS: [(&str, &str, &str); 9] = [
     ("columns", "string", "Adds first, sum, consumption or increase to the aggregates, separated by commas."),
 ];
 
-const IMPORT_PARAMETERS: [(&str, &str, &str); 11] = [
+const IMPORT_PARAMETERS: [(&str, &str, &str); 15] = [
     ("time", "string", "Time of the readings that have none."),
     ("zone", "string", "Time zone of times that have none, such as Europe/Berlin or +01:00."),
     ("time-column", "string", "Name of the column with the time, or its position counted from 1."),
@@ -38,6 +38,14 @@ const IMPORT_PARAMETERS: [(&str, &str, &str); 11] = [
     ),
     ("precision", "string", "Unit of line protocol timestamps: ns, us, ms or s."),
     ("ahead", "string", "Accepts times up to this far in the future, from 1d (the default) to 366d."),
+    ("skip-lines", "integer", "Number of lines above the table that are not part of it."),
+    ("period", "string", "Length of the periods of a day, if columns or rows number them, such as 30m."),
+    (
+        "interval-end",
+        "string",
+        "Each time is the end of an interval of this length, and its readings get the start.",
+    ),
+    ("layout", "string", "flat reads each member of JSON as a reading, without a search for records."),
     ("dry-run", "boolean", "Reports how the body is read, without storing it."),
 ];
 
@@ -147,6 +155,7 @@ pub(super) fn schemas() -> [(&'static str, Json); 2] {
             "last": time(),
             "replaced": {"type": "integer", "description": "The number of stored readings to which a file has given other values, if there are any."},
             "converted": {"type": "boolean", "description": "True if a file is stored as CSV with UTC times instead of its original bytes."},
+            "importOptions": {"type": "string", "description": "In a dry run, the import options of the container, if it imports messages."},
             "layout": {"type": "object", "additionalProperties": {"type": "string"}, "description": "How a file was read."},
             "series": {"type": "object", "additionalProperties": {"type": "integer"}, "description": "The number of readings for each of the first 100 names."},
             "notes": {"type": "array", "items": {"type": "string"}, "description": "What was skipped or needs a check."},

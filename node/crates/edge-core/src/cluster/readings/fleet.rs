@@ -1,21 +1,15 @@
 //! Serves a query for the readings of many containers (docs/decisions/0092).
 //!
-//! `scope` determines the resources whose containers are read, `pages` fetches those containers from one shard after
-//! another, `series` reads one container to its end, and `rows` turns its readings into the rows of the response.
-//! `counters` reads around the period for `consumption`.
-//! `live` repeats the query for consecutive windows of the feed.
+//! `scope` determines the resources whose containers are read, `pages` fetches those containers from the shards, and
+//! [`Rows`] turns their readings into the rows of the response. `live` repeats the query for consecutive windows of the feed.
 //!
-//! Invariant: a response is either complete or fails. Memory holds one page, and the rows that are not per container.
+//! Invariant: a response is either complete or fails. Memory holds a few pages, and the rows that are not per container.
 
-mod counters;
 mod live;
-mod newest;
 mod pages;
-mod rows;
 mod scope;
-mod series;
 
-use super::{Forwarder, listing_error, memory::QueryMemory, run_step};
+use super::{Forwarder, fetch_page, listing_error, memory::QueryMemory, run_step};
 use banyan_client::Client;
 use banyan_codec::internal::Footprint;
 use banyan_codec::readings::FleetRows;
@@ -24,15 +18,17 @@ use banyan_http::{
     handler::{FleetSelection, FleetStream, RowSelection},
     request::readings::is_container,
 };
-use banyan_model::{Entity, Method, Path, Refusal, RequestPrimitive, ResponsePrimitive, Scl, StatusCode};
-use futures_util::{StreamExt, stream};
-use pages::Pages;
-use rows::Rows;
-use std::time::Duration;
+use banyan_model::{
+    Entity, Method, Path, Refusal, RequestPrimitive, ResponsePrimitive, Scl, StatusCode,
+    readings::{READINGS, ReadingsPage, ReadingsQuery, ReadingsRequest},
+};
+use banyan_series::{PART_ROWS, PageSource, Rows};
+use futures_util::{StreamExt, future::BoxFuture, stream};
+use pages::{Fetched, Pages};
+use std::{sync::Arc, time::Duration};
 
-/// Number of rows, and their size in bytes, at which a part of the response is sent. The main runtime formats a part in
+/// Size in bytes at which a part of the response is sent before it has [`PART_ROWS`]. The main runtime formats a part in
 /// one step, during which other requests can wait.
-const PART_ROWS: usize = 256;
 const PART_BYTES: usize = 512 << 10;
 /// The first part is longer, because only an error within it can be the status of the response.
 const FIRST_PART_ROWS: usize = 1_000;
@@ -45,6 +41,19 @@ struct Requester {
     entity: Entity,
     /// Timeout for a page.
     timeout: Duration,
+}
+
+impl PageSource for Requester {
+    fn page<'a>(
+        &'a self,
+        container: &'a Path,
+        query: ReadingsQuery,
+    ) -> BoxFuture<'a, Result<ReadingsPage, ResponsePrimitive>> {
+        let mut request =
+            RequestPrimitive::new(Method::Retrieve, container.child(READINGS), self.entity.clone());
+        request.readings = Some(ReadingsRequest::Read(query));
+        Box::pin(fetch_page(&self.client, request, self.timeout))
+    }
 }
 
 struct Query {
@@ -125,7 +134,12 @@ impl Query {
         memory.charge(pages.page_bytes)?;
         Ok(Box::new(Query {
             pages,
-            rows: Rows::new(requester, selection),
+            rows: Rows::new(
+                Arc::new(requester),
+                forwarder.contacts.scl.clone(),
+                selection.readings,
+                selection.rows,
+            ),
             is_complete: false,
             memory,
             buffered_bytes: 0,
@@ -147,8 +161,11 @@ impl Query {
             let known = part.len();
             if self.rows.is_open() {
                 count += self.rows.advance(&mut part).await?;
-            } else if let Some(container) = self.pages.next().await? {
-                self.rows.open(container);
+            } else if let Some(fetched) = self.pages.next().await? {
+                match fetched {
+                    Fetched::Container(container) => self.rows.open(container),
+                    Fetched::Combined(result) => self.rows.add_partial(result)?,
+                }
             } else if let Some(rows) = self.rows.next_combined(PART_ROWS) {
                 count += rows.count();
                 part.push(rows);

@@ -2,7 +2,7 @@
 
 use super::{
     authorise::{self, Leases, Verdict},
-    batch_limit, reading_names,
+    batch_limit, import, reading_names,
     write::{Decision, Work},
 };
 use crate::subtree::{
@@ -236,8 +236,14 @@ pub(super) fn decide(
         if let Some(Kind::Publish(publish)) = &mut operation.kind {
             publish.creation = None;
             publish.is_will = false;
+            publish.search_strings.clear();
+            let container = address::path(&publish.address);
+            let of_topic = publish.import_options.take();
+            if import::is_importable(publish) {
+                publish.import_options = import::options_of(shard, view, &container, of_topic)?;
+            }
             if view.has_missed_cache() {
-                reading_names::prefetch_index(view, &address::path(&publish.address))?;
+                reading_names::prefetch_index(view, &container)?;
             }
         } else if let Some(Kind::Connect(connect)) = &mut operation.kind
             && must_wait(shard, view, connect, at)?
@@ -305,6 +311,9 @@ fn must_wait(
     connect.creation = None;
     if let Some(creation) = connect.will.as_mut().and_then(|will| will.publish.as_mut()?.creation.as_mut()) {
         creation.is_partition = false;
+    }
+    if let Some(publish) = connect.will.as_mut().and_then(|will| will.publish.as_mut()) {
+        publish.import_options = None;
     }
     connect.entity.clear();
     let session = connect.session.clone().map(Path::from).unwrap_or_default();

@@ -8,9 +8,9 @@ use crate::subtree::{
     ShardError, ShardHandle,
     state::view::{View, ViewError},
 };
-use banyan_codec::readings::Deletion;
+use banyan_codec::readings::{Deletion, sparkplug};
 use banyan_model::{
-    Entity, Path, Timestamp,
+    Entity, Path, Refusal, ResponsePrimitive, Scl, StatusCode, Timestamp,
     access::Flag,
     name_index::{self, NameHash, NameTimes},
     path::Slot,
@@ -20,9 +20,12 @@ use banyan_model::{
     tree::Tree,
 };
 use banyan_proto::{release::LaterFeature, v1};
+use banyan_series::{Container, PageSource, PartialCombiner, hashes};
+use futures_util::future::BoxFuture;
 use prost::Message;
 use std::{
     collections::BTreeSet,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -30,6 +33,8 @@ use std::{
 const PAGE_BYTES: usize = 512 << 10;
 /// Time after which a page is sent although it is not full, so that the node does not count as unresponsive.
 const PAGE_TIME: Duration = Duration::from_millis(200);
+/// Time after which the node stops combining one container, and leaves it to the edge.
+const COMBINING_TIME: Duration = Duration::from_millis(1_500);
 /// Number of deletions that are skipped to find a container's newest batch. With more, `within` does not limit the search.
 const DELETIONS_MAX: u32 = 64;
 
@@ -42,8 +47,34 @@ struct PageReader<'a> {
     first: Slot,
     last: Slot,
     deadline: Instant,
+    /// The hashes of the selected names.
+    names: Vec<NameHash>,
     containers: Vec<v1::FleetContainer>,
     bytes: usize,
+    combiner: Option<PartialCombiner>,
+}
+
+/// Reads the further pages of containers whose permissions have been checked.
+struct LocalPages(ShardHandle);
+
+impl PageSource for LocalPages {
+    fn page<'a>(
+        &'a self,
+        container: &'a Path,
+        query: ReadingsQuery,
+    ) -> BoxFuture<'a, Result<ReadingsPage, ResponsePrimitive>> {
+        Box::pin(async move {
+            // Other queries get their turn.
+            tokio::task::yield_now().await;
+            let page = self.0.read_owned(container.slot(), container.slot(), |view| {
+                let tree = Tree::new(view, self.0.scl());
+                tree.instances(container)?.map(|_| query::readings_page(&tree, container, &query)).transpose()
+            });
+            let page =
+                page.map_err(|error| Refusal::new(StatusCode::ServiceUnavailable, error.to_string()))?;
+            Ok(page.ok_or_else(Refusal::not_found)?)
+        })
+    }
 }
 
 impl ShardHandle {
@@ -60,6 +91,12 @@ impl ShardHandle {
         let mut reader = PageReader {
             shard: self,
             scope,
+            names: hashes(&query.names),
+            combiner: PartialCombiner::new(
+                &query,
+                Arc::new(LocalPages(self.clone())),
+                Scl::clone(self.scl()),
+            ),
             entity: Entity(std::mem::take(&mut query.entity)),
             first: from.slot,
             last: self.slots().last.min(Slot(query.last_slot)),
@@ -70,7 +107,11 @@ impl ShardHandle {
         };
         reader.close_window().await?;
         let next = reader.fill(from).await?.map(Into::into);
-        Ok(v1::FleetPage { containers: reader.containers, next })
+        Ok(v1::FleetPage {
+            containers: reader.containers,
+            next,
+            combined: reader.combiner.and_then(PartialCombiner::finish),
+        })
     }
 
     /// Reads the state, unless a split or merge has taken some of the slots from `first` to `last`.
@@ -125,7 +166,9 @@ impl PageReader<'_> {
             })?;
             for container in containers {
                 let sequence = self.add(&container, 0).await?;
-                if sequence.is_some() || self.bytes >= PAGE_BYTES || started.elapsed() > PAGE_TIME {
+                let is_full =
+                    self.bytes >= PAGE_BYTES || self.combiner.as_ref().is_some_and(PartialCombiner::is_full);
+                if sequence.is_some() || is_full || started.elapsed() > PAGE_TIME {
                     return Ok(Some(Position::after(container, sequence.unwrap_or(0))));
                 }
                 tokio::task::consume_budget().await;
@@ -166,7 +209,7 @@ impl PageReader<'_> {
 
     /// Returns a page of a container if it is selected and the entity may read it, and where an arrival window continues.
     async fn instances(
-        &self,
+        &mut self,
         container: &Path,
         sequence: u64,
     ) -> Result<(v1::FleetContainer, Option<u64>), ShardError> {
@@ -180,16 +223,59 @@ impl PageReader<'_> {
                 return Ok((self.omission(container, sequence, is_known_reader)?, None));
             }
         }
+        let Some(window) = self.query.arrived else {
+            return Ok((self.combine_or_read(container).await?, None));
+        };
         self.read(|view| {
             let tree = Tree::new(view, self.shard.scl());
-            let Some(window) = self.query.arrived else {
-                return Ok((self.measured(&tree, container)?, None));
-            };
             let period = Timestamp(window.since_ms)..Timestamp(window.until_ms);
             let arrived = query::window(&tree, container, &period, sequence, self.shard.now())?;
             let page = Some(ReadingsPage { instances: arrived.instances, next: None }.into());
             Ok((v1::FleetContainer { page, has_gap: arrived.has_gap, ..Default::default() }, arrived.next))
         })
+    }
+
+    /// Returns the first page of a container, unless all its readings are added to the combined rows.
+    async fn combine_or_read(&mut self, container: &Path) -> Result<v1::FleetContainer, ShardError> {
+        let found = self.first_page(container)?;
+        let Some(combiner) = self.combiner.as_mut().filter(|_| !found.page.instances.is_empty()) else {
+            return Ok(found.into());
+        };
+        let started = Instant::now();
+        if combiner.add(found, || started.elapsed() > COMBINING_TIME).await {
+            return Ok(v1::FleetContainer::default());
+        }
+        self.first_page(container).map(Into::into)
+    }
+
+    fn first_page(&self, container: &Path) -> Result<Container, ShardError> {
+        self.read(|view| {
+            let tree = Tree::new(view, self.shard.scl());
+            if self.lacks_names(&tree, container)? {
+                Ok(Container::default())
+            } else {
+                self.measured(&tree, container)
+            }
+        })
+    }
+
+    /// Returns true if the index shows that a container has none of the selected names in the period or after it.
+    fn lacks_names(&self, tree: &Tree<'_, View<'_>>, container: &Path) -> Result<bool, ViewError> {
+        // A query for the newest readings uses the index at the edge.
+        if self.names.is_empty() || self.query.newest > 0 {
+            return Ok(false);
+        }
+        let selection = ReadingsQuery::from(self.query.measured.unwrap_or_default());
+        let times = name_index::times(tree, container)?;
+        let mut newest = self.names.iter().chain([&NameHash::UNKNOWN]).filter_map(|name| times.get(name));
+        if newest.any(|time| Some(*time) >= selection.since) {
+            return Ok(false);
+        }
+        // Release 0.4.0 did not index the metrics in compressed Sparkplug B payloads.
+        let first = query::readings_page(tree, container, &ReadingsQuery { instances_max: 1, ..selection })?;
+        let mut types =
+            first.instances.iter().filter_map(|instance| instance.content.content_type.as_deref());
+        Ok(!types.any(sparkplug::is_media_type))
     }
 
     /// Returns what the entity learns about a container whose permission cannot be decided.
@@ -202,8 +288,7 @@ impl PageReader<'_> {
         let is_named = self.query.roots.contains(&container.into())
             || self.query.pattern == Some(query::fleet::label(self.shard.scl(), container));
         let has_selected_instances = |view: &View<'_>| {
-            let found = self.measured(&Tree::new(view, self.shard.scl()), container)?;
-            Ok(found.page.is_some_and(|page| !page.instances.is_empty()))
+            Ok(!self.measured(&Tree::new(view, self.shard.scl()), container)?.page.instances.is_empty())
         };
         // Only the export feed has a row for missing data.
         if is_named || is_known_reader && self.query.arrived.is_none() && self.read(has_selected_instances)? {
@@ -248,7 +333,7 @@ impl PageReader<'_> {
         })
     }
 
-    fn measured(&self, tree: &Tree<'_, View<'_>>, container: &Path) -> Result<v1::FleetContainer, ViewError> {
+    fn measured(&self, tree: &Tree<'_, View<'_>>, container: &Path) -> Result<Container, ViewError> {
         let read = |query: &ReadingsQuery| query::readings_page(tree, container, query);
         let mut selection = ReadingsQuery::from(self.query.measured.unwrap_or_default());
         let read_newest = || read(&ReadingsQuery { instances_max: 1, ..selection.clone() });
@@ -271,12 +356,13 @@ impl PageReader<'_> {
         selection.instances_max -= u32::from(is_disjoint);
         let page = newest_page.filter(|_| is_disjoint).map_or_else(|| read(&selection), Ok)?;
         let preceding = self.query.preceding.filter(|_| !page.instances.is_empty());
-        Ok(v1::FleetContainer {
-            preceding: preceding.map(|query| read(&query.into())).transpose()?.map(Into::into),
-            page: Some(page.into()),
-            since_ms: selection.since.map(|since| since.0),
+        Ok(Container {
+            path: container.clone(),
+            preceding: preceding.map(|query| read(&query.into())).transpose()?,
+            page,
+            since: selection.since,
             is_disjoint,
-            name_times: name_times.map(Into::into),
+            name_times,
             ..Default::default()
         })
     }

@@ -1,6 +1,6 @@
 //! Adds the names of new readings to their log entry, because `apply` never parses content (docs/decisions/0094).
 
-use super::readings::typed_content;
+use super::{import, readings::typed_content};
 use crate::subtree::{
     ShardError, ShardHandle,
     handle::Inner,
@@ -23,8 +23,11 @@ pub(super) fn prefetch_index(view: &View<'_>, container: &Path) -> Result<(), Vi
     view.inspect(&name_index_key(container), |_| ())
 }
 
-/// Marks the instances that a command stores.
-pub(super) fn mark_instances(shard: &Inner, command: &mut Command) {
+/// Marks the instances that a command stores. With `import_options`, a new message is imported first.
+pub(super) fn mark_instances(shard: &Inner, command: &mut Command, import_options: Option<&str>) {
+    if let Some(options) = import_options {
+        return import::import_instance(shard, command, options);
+    }
     let (instances, span) = match &mut command.operation {
         Operation::CreateInstance { representation, readings, .. } => {
             (std::slice::from_mut(representation), readings.and_then(|readings| readings.span))
@@ -52,6 +55,10 @@ pub(super) fn mark_messages(shard: &Inner, batch: &mut v1::BrokerBatch, at: Time
 }
 
 fn mark_message(shard: &Inner, publish: &mut v1::MqttPublish, at: Timestamp) {
+    if let Some(options) = publish.import_options.take() {
+        publish.names = Some(import::import_publish(shard, publish, &options, at).into());
+        return;
+    }
     let span = publish.span.and_then(|span| span.try_into().ok());
     let names = || match publish.readings_type.as_deref() {
         Some("") => NameSet::from_iter([]),

@@ -50,7 +50,10 @@ pub(super) fn repeated(
     let bytes_max = original.content_size.saturating_mul(COMPARED_PER_BYTE);
     let bytes_max = bytes_max.clamp(COMPARED_BYTES_MIN, COMPARED_BYTES_MAX);
     let later = repetition::overlapping(&tree, container, &original, bytes_max)?;
-    if later.is_none_or(|later| is_replaced(&original, &later)) {
+    // The container's options may have changed since then.
+    let has_other_type = forwarded::readings_type(representation)
+        .is_some_and(|own| Some(own) != envelope::readings_type(&original));
+    if has_other_type || later.is_none_or(|later| is_replaced(&original, &later)) {
         readings.once = false;
         return Ok(None);
     }
@@ -90,7 +93,7 @@ pub(super) fn has_excluded_overlap(
     request: &RequestPrimitive,
 ) -> Result<bool, ViewError> {
     let Some(ReadingsRequest::Store { span: Some(span), .. }) = request.readings else { return Ok(false) };
-    if request.conditions.if_none_match != [ANY_OVERLAP] {
+    if !request.conditions.if_none_match.iter().any(|tag| tag == ANY_OVERLAP) {
         return Ok(false);
     }
     let period = ReadingsQuery {
@@ -129,7 +132,7 @@ pub(super) fn check_long_names(shard: &Inner, request: &RequestPrimitive) -> Res
     }
 }
 
-fn require(shard: &Inner, feature: LaterFeature, what: &str) -> Result<(), Refusal> {
+pub(super) fn require(shard: &Inner, feature: LaterFeature, what: &str) -> Result<(), Refusal> {
     if feature.is_in(&shard.group.features()) {
         return Ok(());
     }

@@ -3,7 +3,7 @@
 use super::{
     audit::{Companion, created},
     authorise::{self, CheckOutcome, Leases, Verdict},
-    broker, content_size, reading_names, readings, references,
+    broker, content_size, import, reading_names, readings, references,
     scl_removal::SclRemoval,
 };
 use crate::subtree::{
@@ -19,9 +19,10 @@ use banyan_model::{
     Command, Execution, Method, Operation, Path, RequestId, RequestPrimitive, ResourceType,
     ResponsePrimitive, StatusCode, SubtreeRoot, Timestamp, apply,
     group::VerifiedMembers,
-    internal::{access_context::store_subscriber, binding::BoundTarget, deletion},
+    internal::{access_context::store_subscriber, binding::BoundTarget, deletion, mark_readings_type},
     onem2m_request::OneM2mRequest,
     path::Slot,
+    readings::READINGS,
     validate::{self, Policy},
 };
 use banyan_proto::{
@@ -224,9 +225,9 @@ impl WriteJob {
             Ok(Decision::Known(recorded)) => reply.answer(Ok(recorded)),
             Ok(Decision::Answer(response)) => reply.answer(Ok(convert::response_into_bytes(response))),
             Ok(Decision::Elsewhere) => reply.answer(Err(ShardError::NotLeader { leader: None })),
-            Ok(Decision::Propose(mut command, targets, removal)) => {
+            Ok(Decision::Propose(mut command, targets, removal, import_options)) => {
                 readings::mark_forwarded(shard, &mut command);
-                reading_names::mark_instances(shard, &mut command);
+                reading_names::mark_instances(shard, &mut command, import_options.as_deref());
                 let step = commit_step(trace, arrived);
                 command.trace = step.as_ref().map(Step::trace).or(trace);
                 let for_device = match &command.operation {
@@ -370,7 +371,8 @@ pub(super) enum Decision {
     Answer(ResponsePrimitive),
     /// The subtree has moved to another shard.
     Elsewhere,
-    Propose(Command, Vec<BoundTarget>, Option<Box<SclRemoval>>),
+    /// The last field has the import options if the command stores a message that must be imported.
+    Propose(Command, Vec<BoundTarget>, Option<Box<SclRemoval>>, Option<String>),
     /// A batch of the MQTT broker, with the time of its log entry.
     ProposeBatch(v1::BrokerBatch, Timestamp),
     Missing(Source, Box<Work>),
@@ -467,6 +469,12 @@ fn decide(
     {
         return Ok(Decision::Answer(refusal.into()));
     }
+    let readings_type = import::check_assumed(shard, view, &mut request)?;
+    let readings_type = match readings_type.and_then(|()| import::take_readings_type(shard, &mut request)) {
+        Ok(readings_type) => readings_type,
+        Err(refusal) => return Ok(Decision::Answer(refusal.into())),
+    };
+    let is_at_readings = request.target.name() == Some(READINGS);
     // The router has already rejected requests that depend on the feature; the remaining ones are ordinary
     // contentInstance creates.
     if request.readings.is_some() && !shard.group.uses(Feature::Readings) {
@@ -481,6 +489,8 @@ fn decide(
     let at = shard.signals.stamp();
     let command =
         validate::group_command(view, &shard.scl, &policy, at, id, request, &admission, verified.as_ref())?;
+    let command =
+        command.and_then(|command| import::check_new_options(shard, &command.operation).map(|()| command));
     Ok(match command {
         Ok(mut command) => {
             if command.operation.stores_instances() && shard.group.uses(Feature::InstanceTimes) {
@@ -498,6 +508,11 @@ fn decide(
             }
             command.operation = shard.with_members_named(command.operation);
             readings::mark_origin(shard, &mut command.operation);
+            if let (Operation::CreateInstance { representation, .. }, Some(readings_type)) =
+                (&mut command.operation, readings_type)
+            {
+                mark_readings_type(representation, readings_type);
+            }
             match readings::repeated(shard, view, &mut command.operation)? {
                 Some(response) => Decision::Answer(response),
                 None => {
@@ -507,7 +522,11 @@ fn decide(
                         return Ok(Decision::Answer(rejection.into()));
                     }
                     let removal = SclRemoval::of(view, &shard.scl, &command)?;
-                    Decision::Propose(command, targets, removal)
+                    let import_options = match import::message_container(&command.operation, is_at_readings) {
+                        Some(container) => import::options_of(shard, view, container, None)?,
+                        None => None,
+                    };
+                    Decision::Propose(command, targets, removal, import_options)
                 }
             }
         }

@@ -94,7 +94,8 @@ pub(super) fn lists<'j>(document: &'j RawValue, options: &Options, now: Timestam
             || MESSAGE_TIMES.contains(&name.to_lowercase().as_str())
             || !options.time_columns.is_empty()
     };
-    let own_time = time_member(&members, options).filter(is_message_time);
+    let any_time = time_member(&members, options);
+    let own_time = any_time.clone().filter(is_message_time);
     let unit = unit(&members);
     // The members without a list, and their values.
     let mut rest = Vec::new();
@@ -108,19 +109,30 @@ pub(super) fn lists<'j>(document: &'j RawValue, options: &Options, now: Timestam
         target.skipped.extend(own.skipped);
         target.has_numbers |= own.has_numbers;
     }
+    // A member that is named like the time of the records is that of their message.
+    let is_shared = |name: &String| options.is_message && found.lists.iter().any(|list| list.time == *name);
+    let own_time = own_time.or(any_time.filter(is_shared));
     if own_time.is_none() {
         match columns(&members, String::new(), options).filter(|_| found.lists.is_empty()) {
             Some(list) => return Found { lists: vec![list], ..Found::default() },
             None => found.skipped.extend(outside.skipped),
         }
     }
-    let message_time = own_time.as_ref().and_then(|name| instant(&rest, name, options)).unwrap_or(now.0);
+    let own_instant = own_time.as_ref().and_then(|name| instant(&rest, name, options));
     let is_live = |list: &List<'_>| {
+        // The layout of a message must not depend on its delay, so its records are compared with each other.
+        let first = || instant(list.records.first()?, &list.time, options);
+        let message_time = own_instant.or_else(|| options.is_message.then(first)?).unwrap_or(now.0);
         let is_close = |record: &&Vec<Member<'_>>| {
             instant(record, &list.time, options)
                 .is_some_and(|time| time.abs_diff(message_time) <= LIVE_WITHIN)
         };
-        list.records.iter().filter(is_close).count() * 2 >= list.records.len()
+        let close = list.records.iter().filter(is_close).count();
+        if options.is_message && own_instant.is_none() {
+            close == list.records.len()
+        } else {
+            close * 2 >= list.records.len()
+        }
     };
     // The measurements of a message may be next to a list, deep inside it.
     let is_message = found.has_numbers && own_time.is_some();
@@ -337,7 +349,7 @@ fn columns<'j>(members: &[Member<'j>], prefix: String, options: &Options) -> Opt
 fn time_member(members: &[Member<'_>], options: &Options) -> Option<String> {
     let scalars = || members.iter().filter(|(_, value)| !json::has_members(value));
     if let Some(wanted) = options.time_columns.first() {
-        return scalars().find(|(name, _)| name == wanted).map(|_| wanted.clone());
+        return member_at(members, wanted).filter(|value| !json::has_members(value)).map(|_| wanted.clone());
     }
     let times = || scalars().filter(|(name, value)| is_time(value, words::is_numeric_time(name), options));
     let found = scalars()
@@ -354,7 +366,7 @@ fn is_time(value: &RawValue, allows_numbers: bool, options: &Options) -> bool {
 
 /// Returns the time of a record in milliseconds, if it has a zone.
 fn instant(record: &[Member<'_>], time: &str, options: &Options) -> Option<i64> {
-    let text = scalar_text(record.iter().find(|(name, _)| name == time)?.1)?;
+    let text = scalar_text(member_at(record, time)?)?;
     let Stamp { date: Date::Known(day), clock, offset } = time_columns::parse(&text, true, options)? else {
         return None;
     };
@@ -369,6 +381,19 @@ fn unit(members: &[Member<'_>]) -> String {
         .filter(|unit| unit.len() <= NAME_MAX)
         .unwrap_or_default()
         .into_owned()
+}
+
+/// Returns a member by its name, or a nested one by its path, such as `deviceInfo.devEui`.
+pub(super) fn member_at<'j>(members: &[Member<'j>], path: &str) -> Option<&'j RawValue> {
+    let nested = |(name, value): &Member<'j>| {
+        let rest = path.strip_prefix(&**name)?.strip_prefix('.')?;
+        member_at(&object(value)?, rest)
+    };
+    members
+        .iter()
+        .find(|(name, _)| name == path)
+        .map(|(_, value)| *value)
+        .or_else(|| members.iter().find_map(nested))
 }
 
 pub(super) fn object(value: &RawValue) -> Option<Vec<Member<'_>>> {

@@ -1,18 +1,18 @@
-//! Fetches the containers of a query from one shard after another.
+//! Fetches the containers of a query from one shard after another, or from several if the nodes combine them.
 
 use super::Requester;
 use banyan_client::RequestError;
 use banyan_codec::readings::Column;
 use banyan_http::handler::{FleetSelection, RowSelection};
 use banyan_model::{
-    Path, Refusal, ResponsePrimitive, StatusCode, Timestamp,
-    name_index::NameTimes,
-    readings::{ReadingsOrder, ReadingsPage, ReadingsQuery},
+    Path, Refusal, ResponsePrimitive, StatusCode,
+    readings::{ReadingsOrder, ReadingsQuery},
 };
 use banyan_proto::{convert::ConversionError, v1};
+use banyan_series::{Container, combining_query};
 use prost::Message as _;
-use std::{collections::VecDeque, ops::Range};
-use tokio::time::Instant;
+use std::collections::VecDeque;
+use tokio::{task::JoinSet, time::Instant};
 
 /// Number of roots that one request carries. It also carries the further roots in the last one's slot.
 const ROOTS_PER_REQUEST: usize = 256;
@@ -21,23 +21,18 @@ const FIRST_PAGE_BYTES: u32 = 256 << 10;
 /// Size of a first page of which only the start may be needed, in bytes.
 const MARGIN_BYTES: u32 = 16 << 10;
 
-/// A container with the first page of its selected instances.
-pub(super) struct Container {
-    pub(super) path: Path,
-    pub(super) page: ReadingsPage,
-    /// The start of the period that the page was selected for.
-    pub(super) since: Option<Timestamp>,
-    /// The newest instances before the period, if the query needs them.
-    pub(super) preceding: Option<ReadingsPage>,
-    pub(super) has_gap: bool,
-    /// True if no instance after the page overlaps its last one.
-    pub(super) is_disjoint: bool,
-    pub(super) name_times: NameTimes,
-    /// The part of an arrival window in which a deleted container at this path may have received instances.
-    pub(super) lost: Option<Range<Timestamp>>,
-    /// The time within an arrival window at which a container at this path was deleted.
-    pub(super) removed: Option<Timestamp>,
+/// Number of shards that combine containers for one query at the same time.
+const SHARDS_AT_ONCE: usize = 6;
+
+#[allow(clippy::large_enum_variant, reason = "it is consumed immediately")]
+pub(super) enum Fetched {
+    Container(Container),
+    /// Containers that a node has combined.
+    Combined(v1::PartialResult),
 }
+
+/// A position, and the last slot that is read from there.
+type Cursor = (v1::FleetPlace, u64);
 
 pub(super) struct Pages {
     requester: Requester,
@@ -45,10 +40,12 @@ pub(super) struct Pages {
     query: v1::FleetQuery,
     /// Sorted by slot.
     roots: Vec<Path>,
-    /// `None` after the last page.
-    next: Option<v1::FleetPlace>,
+    /// The ranges of slots that have no request. Each has at most one, so a single range is read in order.
+    unread: VecDeque<Cursor>,
+    requests: JoinSet<(Result<v1::FleetPage, RequestError>, u64)>,
+    combined: Option<v1::PartialResult>,
     fetched: VecDeque<v1::FleetContainer>,
-    /// The size of the last page, in bytes.
+    /// The size of the pages in memory, in bytes.
     pub(super) page_bytes: usize,
     skips_unreachable: bool,
 }
@@ -67,6 +64,8 @@ impl Pages {
             search_strings: selection.search_strings.clone(),
             measured: Some((&oldest_first).into()),
             reports_undecided: true,
+            names: selection.readings.names.clone(),
+            combining: combining_query(&selection.readings, &selection.rows),
             ..v1::FleetQuery::default()
         };
         let mut select_newest = |count: u32, within_ms: Option<u64>| {
@@ -104,11 +103,14 @@ impl Pages {
                 query.arrived = Some(v1::ArrivalWindow { since_ms: window.start.0, until_ms: window.end.0 })
             }
         }
+        let unread = ranges(&requester, query.combining.is_some());
         Pages {
             requester,
             query,
             roots,
-            next: Some(v1::FleetPlace::default()),
+            unread,
+            requests: JoinSet::new(),
+            combined: None,
             fetched: VecDeque::new(),
             page_bytes: 0,
             skips_unreachable: banyan_http::internal::skips_unreachable(selection),
@@ -117,12 +119,12 @@ impl Pages {
 
     /// Returns true if there is a further container with selected instances.
     pub(super) async fn has_next(&mut self) -> Result<bool, ResponsePrimitive> {
-        while self.fetched.is_empty()
-            && let Some(query) = self.next.take().and_then(|from| self.query_at(from))
-        {
-            let deadline = Instant::now() + self.requester.timeout;
-            let mut page =
-                self.requester.client.fleet_page(query, deadline).await.map_err(|error| failure(&error))?;
+        while self.fetched.is_empty() && self.combined.is_none() {
+            self.send_requests();
+            let Some(response) = self.requests.join_next().await else { return Ok(false) };
+            let (page, last_slot) =
+                response.map_err(|error| Refusal::new(StatusCode::InternalServerError, error.to_string()))?;
+            let mut page = page.map_err(|error| failure(&error))?;
             page.containers.retain(|container| !(container.is_undecided && self.skips_unreachable));
             if let Some(container) = page.containers.iter().find(|container| container.is_undecided) {
                 let path = container.path.clone().map(Path::from).unwrap_or_default();
@@ -133,49 +135,44 @@ impl Pages {
                 );
                 return Err(Refusal::new(StatusCode::ServiceUnavailable, info).into());
             }
-            self.page_bytes = page.encoded_len();
-            (self.fetched, self.next) = (page.containers.into(), page.next);
+            // The other responses may be as large as this one.
+            self.page_bytes = page.encoded_len() * (1 + self.requests.len());
+            if let Some(next) = page.next.filter(|next| next.slot <= last_slot) {
+                self.unread.push_front((next, last_slot));
+            }
+            (self.fetched, self.combined) = (page.containers.into(), page.combined);
         }
-        Ok(!self.fetched.is_empty())
+        Ok(true)
     }
 
-    pub(super) async fn next(&mut self) -> Result<Option<Container>, ResponsePrimitive> {
+    pub(super) async fn next(&mut self) -> Result<Option<Fetched>, ResponsePrimitive> {
         self.has_next().await?;
-        let Some(v1::FleetContainer {
-            path,
-            page,
-            preceding,
-            since_ms,
-            has_gap,
-            is_disjoint,
-            name_times,
-            lost,
-            removed_ms,
-            is_undecided: _,
-        }) = self.fetched.pop_front()
-        else {
-            return Ok(None);
-        };
-        let undecodable = |error: ConversionError| failure(&error.into());
-        Ok(Some(Container {
-            path: path.map(Path::from).unwrap_or_default(),
-            page: page.unwrap_or_default().try_into().map_err(undecodable)?,
-            since: since_ms.map(Timestamp),
-            preceding: preceding.map(TryInto::try_into).transpose().map_err(undecodable)?,
-            has_gap,
-            is_disjoint,
-            name_times: name_times.unwrap_or_default().into(),
-            lost: lost.map(|period| Timestamp(period.since_ms)..Timestamp(period.until_ms)),
-            removed: removed_ms.map(Timestamp),
-        }))
+        if let Some(combined) = self.combined.take() {
+            return Ok(Some(Fetched::Combined(combined)));
+        }
+        let container = self.fetched.pop_front().map(Container::try_from).transpose();
+        Ok(container.map_err(|error: ConversionError| failure(&error.into()))?.map(Fetched::Container))
     }
 
-    /// Returns the query for the first position from `from` on that has a root.
-    fn query_at(&self, mut from: v1::FleetPlace) -> Option<v1::FleetQuery> {
+    /// Requests the next pages. They are tasks, because the edge may spend longer than their timeout on one container.
+    fn send_requests(&mut self) {
+        while self.requests.len() < SHARDS_AT_ONCE
+            && let Some((from, last_slot)) = self.unread.pop_front()
+        {
+            let Some(query) = self.query_at(from, last_slot) else { continue };
+            let (client, deadline) = (self.requester.client.clone(), Instant::now() + self.requester.timeout);
+            let request = async move { (client.fleet_page(query, deadline).await, last_slot) };
+            self.requests.spawn(banyan_trace::within(banyan_trace::current(), request));
+        }
+    }
+
+    /// Returns the query for the first position from `from` up to the slot `end` that has a root.
+    fn query_at(&self, mut from: v1::FleetPlace, end: u64) -> Option<v1::FleetQuery> {
         let (roots, last_slot) = if self.roots.iter().any(Path::holds_subtrees) {
-            (&self.roots[..], u64::MAX)
+            (&self.roots[..], end)
         } else {
             let rest = &self.roots[self.roots.partition_point(|root| root.slot().0 < from.slot)..];
+            let rest = &rest[..rest.partition_point(|root| root.slot().0 <= end)];
             let (first, last) = (rest.first()?.slot(), rest[rest.len().min(ROOTS_PER_REQUEST) - 1].slot());
             if first.0 > from.slot {
                 from = v1::FleetPlace { slot: first.0, ..v1::FleetPlace::default() };
@@ -189,6 +186,18 @@ impl Pages {
             ..self.query.clone()
         })
     }
+}
+
+/// Divides the slots among the shards if they are `read_concurrently`. The ranges stay complete if shards are split or merged.
+fn ranges(requester: &Requester, read_concurrently: bool) -> VecDeque<Cursor> {
+    let mut starts = vec![0];
+    if read_concurrently && let Some(map) = &*requester.client.map().borrow() {
+        starts.extend(map.shards.shards.iter().map(|shard| shard.first.0));
+        starts.sort_unstable();
+        starts.dedup();
+    }
+    let ends = starts.iter().skip(1).map(|next| next - 1).chain([u64::MAX]);
+    starts.iter().map(|slot| v1::FleetPlace { slot: *slot, ..v1::FleetPlace::default() }).zip(ends).collect()
 }
 
 fn failure(error: &RequestError) -> ResponsePrimitive {

@@ -1,6 +1,6 @@
 //! Selects the newest readings of each name from a container's readings, which arrive newest first.
 
-use super::super::hashes;
+use crate::hashes;
 use banyan_codec::internal::Footprint;
 use banyan_codec::readings::{Number, Reading};
 use banyan_model::{
@@ -12,7 +12,7 @@ use std::{
     sync::Arc,
 };
 
-pub(super) struct Newest {
+pub(crate) struct Newest {
     /// Number of readings to keep of each name.
     count: usize,
     /// The time before a name's newest reading in which its extremes are searched, in milliseconds.
@@ -30,7 +30,7 @@ struct Kept {
 }
 
 impl Newest {
-    pub(super) fn new(count: u64, extremes_ms: Option<u64>) -> Newest {
+    pub(crate) fn new(count: u64, extremes_ms: Option<u64>) -> Newest {
         Newest {
             count: usize::try_from(count).unwrap_or(usize::MAX),
             extremes_ms,
@@ -39,7 +39,7 @@ impl Newest {
         }
     }
 
-    pub(super) fn add(&mut self, reading: Reading) {
+    pub(crate) fn add(&mut self, reading: Reading) {
         if self.names.get(&reading.name).is_some_and(|kept| kept.is_complete) {
             return;
         }
@@ -65,7 +65,7 @@ impl Newest {
 
     /// Returns the time of the newest reading that may still change the result for these names, once all readings after
     /// `position` were added. No names stand for all names.
-    pub(super) fn newest_missing(
+    pub(crate) fn newest_missing(
         &self,
         names: &[String],
         times: &NameTimes,
@@ -87,12 +87,12 @@ impl Newest {
         missing.filter_map(|name| times.get(name).max(times.get(&NameHash::UNKNOWN))).max().copied()
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.names.values().map(|kept| kept.readings.len()).sum()
     }
 
     /// Returns the readings, sorted by name and then newest first, each with the extremes of its name.
-    pub(super) fn take(&mut self) -> impl Iterator<Item = (Reading, Option<[Number; 2]>)> + use<> {
+    pub(crate) fn take(&mut self) -> impl Iterator<Item = (Reading, Option<[Number; 2]>)> + use<> {
         self.bytes = 0;
         let names = std::mem::take(&mut self.names).into_values();
         names.flat_map(|Kept { readings, extremes, .. }| {

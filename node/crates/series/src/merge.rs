@@ -15,7 +15,7 @@ use banyan_model::{
 use std::{collections::BTreeMap, mem, sync::Arc};
 
 /// A buffer of readings. Later instances may still add readings with the same or an earlier sort key.
-pub(super) struct Merge {
+pub(crate) struct Merge {
     order: ReadingsOrder,
     since: Option<Timestamp>,
     until: Option<Timestamp>,
@@ -42,7 +42,7 @@ pub(super) struct Merge {
 }
 
 /// Consecutive readings.
-pub(super) enum Run {
+pub(crate) enum Run {
     Readings(Vec<Reading>),
     Samples(Samples),
 }
@@ -57,7 +57,7 @@ struct Group {
 }
 
 impl Run {
-    pub(super) fn concat(runs: Vec<Run>) -> Vec<Reading> {
+    pub(crate) fn concat(runs: Vec<Run>) -> Vec<Reading> {
         let lists = runs.into_iter().map(|run| match run {
             Run::Readings(readings) => readings,
             Run::Samples(samples) => samples.readings(),
@@ -79,7 +79,7 @@ impl Footprint for Merge {
 }
 
 impl Merge {
-    pub(super) fn new(selection: &Selection, order: ReadingsOrder, held_max: usize) -> Merge {
+    pub(crate) fn new(selection: &Selection, order: ReadingsOrder, held_max: usize) -> Merge {
         Merge {
             order,
             since: selection.since,
@@ -99,7 +99,7 @@ impl Merge {
     }
 
     /// Returns `since` and `until` of the instances that this pass needs.
-    pub(super) fn times(&self) -> (Option<Timestamp>, Option<Timestamp>) {
+    pub(crate) fn times(&self) -> (Option<Timestamp>, Option<Timestamp>) {
         match (&self.start, self.order) {
             (None, _) => (self.since, self.until),
             (Some((rank, _)), ReadingsOrder::OldestFirst) => (Some(Timestamp(*rank)), self.until),
@@ -110,14 +110,14 @@ impl Merge {
     }
 
     /// Adds the next instance in sort order.
-    pub(super) fn add(&mut self, instance: MeasuredInstance) {
+    pub(crate) fn add(&mut self, instance: MeasuredInstance) {
         self.settle(Some(self.ends(&instance).0));
         self.pending = Some(instance);
     }
 
     /// Parses the pending instance, given the time at which the next one starts. Most instances overlap no other, and
     /// bypass the buffer.
-    pub(super) fn settle(&mut self, next: Option<Timestamp>) {
+    pub(crate) fn settle(&mut self, next: Option<Timestamp>) {
         let Some(instance) = self.pending.take() else { return };
         let (start, end) = self.ends(&instance);
         if !self.held.is_empty() || !self.deletions.is_empty() {
@@ -201,25 +201,25 @@ impl Merge {
     }
 
     /// Returns true if readings at or after this time in sort order are deferred to the next pass.
-    pub(super) fn is_after_pass(&self, time: Timestamp) -> bool {
+    pub(crate) fn is_after_pass(&self, time: Timestamp) -> bool {
         self.end.as_ref().is_some_and(|end| (self.rank(time), None) >= *end)
     }
 
     /// Starts the next pass, once all readings of this one are taken. Returns false if no readings were deferred.
-    pub(super) fn start_next_pass(&mut self) -> bool {
+    pub(crate) fn start_next_pass(&mut self) -> bool {
         self.start = self.end.take();
         self.start.is_some()
     }
 
     /// Removes and returns the readings that sort before `end`, or all readings if it is `None`. The pending instance must
     /// not start before `end`.
-    pub(super) fn take(&mut self, end: Option<Timestamp>) -> Vec<Run> {
+    pub(crate) fn take(&mut self, end: Option<Timestamp>) -> Vec<Run> {
         self.release(end);
         self.take_ready()
     }
 
     /// Removes and returns the readings whose order is already final.
-    pub(super) fn take_ready(&mut self) -> Vec<Run> {
+    pub(crate) fn take_ready(&mut self) -> Vec<Run> {
         mem::take(&mut self.ready)
     }
 

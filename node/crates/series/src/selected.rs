@@ -59,7 +59,7 @@ impl PageSize {
 }
 
 /// Converts pages of a container's instances into lines.
-pub(super) struct Selected {
+pub struct Selected {
     selection: Selection,
     order: ReadingsOrder,
     merge: Merge,
@@ -97,7 +97,8 @@ impl Footprint for Selected {
 }
 
 impl Selected {
-    pub(super) fn new(selection: Selection) -> Selected {
+    /// Starts before the first page.
+    pub fn new(selection: Selection) -> Selected {
         let order = match selection.newest {
             Some(_) => ReadingsOrder::NewestFirst,
             None => ReadingsOrder::OldestFirst,
@@ -124,7 +125,7 @@ impl Selected {
     }
 
     /// Returns the query for the next page.
-    pub(super) fn query(&self) -> ReadingsQuery {
+    pub fn query(&self) -> ReadingsQuery {
         let (since, until) = self.merge.times();
         ReadingsQuery {
             since,
@@ -137,7 +138,7 @@ impl Selected {
     }
 
     /// Returns the lines that the next page completes.
-    pub(super) fn add(&mut self, page: ReadingsPage) -> Lines {
+    pub fn add(&mut self, page: ReadingsPage) -> Lines {
         let Some(mut summarizer) = self.summarizer.take() else {
             let mut runs = Vec::new();
             self.add_page(page, false, |run| runs.push(run));
@@ -159,7 +160,7 @@ impl Selected {
 
     /// Passes on the readings that the next page completes, instance by instance, which keeps few of them in memory. If
     /// `is_disjoint`, no later instance overlaps the page's last one, so that is complete too.
-    pub(super) fn add_page(&mut self, page: ReadingsPage, is_disjoint: bool, mut consume: impl FnMut(Run)) {
+    pub(crate) fn add_page(&mut self, page: ReadingsPage, is_disjoint: bool, mut consume: impl FnMut(Run)) {
         for instance in page.instances {
             self.merge.add(instance);
             self.merge.take_ready().into_iter().for_each(&mut consume);
@@ -177,12 +178,12 @@ impl Selected {
     }
 
     /// Returns the time that the pages have reached. If the newest readings come first, all later ones were passed on.
-    pub(super) fn position(&self) -> Option<Timestamp> {
+    pub(crate) fn position(&self) -> Option<Timestamp> {
         self.after.map(|place| place.time)
     }
 
     /// Skips the unread readings after `newest`, or all of them if it is `None`. The newest readings must come first.
-    pub(super) fn skip_to(&mut self, newest: Option<Timestamp>) {
+    pub fn skip_to(&mut self, newest: Option<Timestamp>) {
         let Some(newest) = newest.filter(|newest| Some(*newest) >= self.selection.since) else {
             self.is_read = true;
             return;
@@ -199,12 +200,12 @@ impl Selected {
     }
 
     /// Returns true if this response has no further lines.
-    pub(super) fn is_complete(&self) -> bool {
+    pub fn is_complete(&self) -> bool {
         self.is_read || self.window.is_complete
     }
 
     /// Returns the selection for the lines after this response, if the response reached its limit.
-    pub(super) fn next(&self) -> Option<NextLines> {
+    pub fn next(&self) -> Option<NextLines> {
         let Window { next_time, time, earlier_time, same_time, wanted, .. } = self.window;
         let next_time = next_time?;
         let Selection { since, until, newest, .. } = self.selection;

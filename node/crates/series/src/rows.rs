@@ -1,30 +1,34 @@
 //! Turns the instances of one container after another into the rows of a response.
 
-use super::{
-    super::merge::Run,
-    PART_ROWS, Requester,
+use crate::{
+    Container, PageSource,
     counters::Counters,
+    merge::Run,
     newest::Newest,
-    pages::Container,
+    partial,
     series::{Bases, Series},
 };
-use banyan_codec::internal::{Consumption, Footprint, Usages};
+use banyan_codec::internal::{Consumption, FleetTotals, Footprint};
 use banyan_codec::readings::{
-    Column, Combination, Combined, Combiner, Deletion, FleetRows, Interval, Reading, Totalizer, Totals,
-    stored_for_writer,
+    Column, Combined, Deletion, FleetRows, Interval, Reading, Totalizer, Totals, stored_for_writer,
 };
-use banyan_http::handler::{FleetSelection, RowSelection, Selection};
+use banyan_http::handler::{RowSelection, Selection};
 use banyan_model::{
-    Refusal, ResponsePrimitive, StatusCode, Timestamp, query::fleet, readings::MeasuredInstance,
+    Refusal, ResponsePrimitive, Scl, StatusCode, Timestamp, query::fleet, readings::MeasuredInstance,
 };
-use std::{mem, ops::Range, vec};
+use banyan_proto::v1;
+use std::{mem, ops::Range, sync::Arc, vec};
 
+/// Number of rows at which a part of the response is sent.
+pub const PART_ROWS: usize = 256;
 /// Maximum number of rows that are held in memory until their container or the whole query is complete.
 const BUFFERED_ROWS_MAX: usize = 200_000;
-pub(super) const FEWER_INTERVALS: &str = "select names, a shorter period or longer intervals";
+pub(crate) const FEWER_INTERVALS: &str = "select names, a shorter period or longer intervals";
 
-pub(super) struct Rows {
-    requester: Requester,
+/// The rows of a query for many containers.
+pub struct Rows {
+    source: Arc<dyn PageSource>,
+    scl: Scl,
     selection: Selection,
     aggregate: Aggregate,
     /// The interval, if the query has the column `consumption`.
@@ -40,7 +44,7 @@ enum Aggregate {
     Newest(Newest),
     Gauges { newest: Newest, count: usize },
     Totals(Totalizer),
-    Combined { combiner: Combiner, combination: Combination, usages: Usages },
+    Combined(FleetTotals),
     Arrived(Range<Timestamp>),
 }
 
@@ -57,36 +61,36 @@ enum Unread {
 }
 
 impl Rows {
-    pub(super) fn new(requester: Requester, selection: FleetSelection) -> Rows {
+    /// Starts a query for these rows of the selected readings.
+    pub fn new(source: Arc<dyn PageSource>, scl: Scl, readings: Selection, rows: RowSelection) -> Rows {
         // With an interval, a series prefers samples, which only the combiner adds without converting them.
-        let every = match selection.rows {
+        let every = match rows {
             RowSelection::Combined { interval, .. } => Some(interval),
             _ => None,
         };
-        let consumption = match &selection.rows {
+        let consumption = match &rows {
             RowSelection::Summaries { interval, columns }
             | RowSelection::Combined { interval, columns, .. } => {
                 columns.contains(&Column::Consumption).then_some(*interval)
             }
             _ => None,
         };
-        let aggregate = match selection.rows {
+        let aggregate = match rows {
             RowSelection::All | RowSelection::Live(_) => Aggregate::None,
             RowSelection::Newest { count, .. } => Aggregate::Newest(Newest::new(count, None)),
             RowSelection::Gauges { extremes_ms, .. } => {
                 Aggregate::Gauges { newest: Newest::new(1, extremes_ms), count: 0 }
             }
             RowSelection::Summaries { interval, .. } => Aggregate::Totals(Totalizer::new(interval)),
-            RowSelection::Combined { interval, combination, .. } => Aggregate::Combined {
-                combiner: Combiner::new(combination, interval),
-                combination,
-                usages: Usages::default(),
-            },
+            RowSelection::Combined { interval, combination, .. } => {
+                Aggregate::Combined(FleetTotals::new(combination, interval))
+            }
             RowSelection::Arrived(window) => Aggregate::Arrived(window),
         };
         Rows {
-            requester,
-            selection: Selection { every, ..selection.readings },
+            source,
+            scl,
+            selection: Selection { every, ..readings },
             aggregate,
             consumption,
             open: None,
@@ -94,16 +98,17 @@ impl Rows {
         }
     }
 
-    pub(super) fn is_open(&self) -> bool {
+    /// Returns true until the current container is read to its end.
+    pub fn is_open(&self) -> bool {
         self.open.is_some()
     }
 
     /// Starts the next container.
-    pub(super) fn open(
+    pub fn open(
         &mut self,
         Container { path, page, since, preceding, has_gap, is_disjoint, name_times, lost, removed }: Container,
     ) {
-        let label = fleet::label(&self.requester.scl, &path);
+        let label = fleet::label(&self.scl, &path);
         let unread = if let Aggregate::Arrived(window) = &self.aggregate {
             let end = page.instances.first().map_or(window.end, |first| first.creation_time);
             let gap = |period| FleetRows::Gap { container: label.clone(), period };
@@ -121,14 +126,14 @@ impl Rows {
                     newest: is_reverse.then_some(u64::MAX),
                     ..self.selection.clone()
                 };
-                Series::new(&self.requester, &path, selection, page)
+                Series::new(&self.source, &path, selection, page)
             };
             let is_reverse = matches!(self.aggregate, Aggregate::Newest(_) | Aggregate::Gauges { .. });
             let preceding = preceding.map(|page| series(None, since, true, page));
             let until = self.selection.until;
             let mut series = series(since, until.filter(|_| self.consumption.is_none()), is_reverse, page);
             series.is_disjoint = is_disjoint;
-            series.name_times = name_times;
+            series.name_times = name_times.unwrap_or_default();
             match self.consumption {
                 Some(interval) => {
                     let consumption = Consumption::new(interval, since, until, BUFFERED_ROWS_MAX);
@@ -144,7 +149,10 @@ impl Rows {
     }
 
     /// Reads the next part of the current container. Returns the number of rows that it has added.
-    pub(super) async fn advance(&mut self, part: &mut Vec<FleetRows>) -> Result<usize, ResponsePrimitive> {
+    ///
+    /// # Errors
+    /// A page cannot be read, or the result has too many rows.
+    pub async fn advance(&mut self, part: &mut Vec<FleetRows>) -> Result<usize, ResponsePrimitive> {
         let Some((container, mut unread)) = self.open.take() else { return Ok(0) };
         let (rows, is_done) = match &mut unread {
             Unread::Arrived { events, instances } => {
@@ -171,9 +179,7 @@ impl Rows {
                 totals.extend(self.aggregate.summarize(bases, vec![Run::Readings(readings)], is_last));
                 match (usages, &mut self.aggregate) {
                     (None, _) => {}
-                    (Some(own), Aggregate::Combined { usages, combination, .. }) => {
-                        usages.combine(own, *combination)
-                    }
+                    (Some(own), Aggregate::Combined(combined)) => combined.add_usages(own),
                     (Some(own), _) => own.join_totals(totals),
                 }
                 check_rows(totals.len(), FEWER_INTERVALS)?;
@@ -195,16 +201,31 @@ impl Rows {
         Ok(count)
     }
 
+    /// Adds the containers that a node has combined. No container may be open.
+    ///
+    /// # Errors
+    /// The result is malformed, or the query has too many rows.
+    pub fn add_partial(&mut self, result: v1::PartialResult) -> Result<(), Refusal> {
+        let malformed =
+            || Refusal::new(StatusCode::InternalServerError, "a node has sent a malformed partial result");
+        let Aggregate::Combined(totals) = &mut self.aggregate else { return Err(malformed()) };
+        for series in result.series {
+            totals.add(partial::decode(series).ok_or_else(malformed)?);
+        }
+        self.aggregate.check_size()
+    }
+
+    /// Abandons the current container, and removes the combined rows so far.
+    pub(crate) fn take_totals(&mut self) -> Option<FleetTotals> {
+        self.open = None;
+        let Aggregate::Combined(totals) = &mut self.aggregate else { return None };
+        Some(totals.take())
+    }
+
     /// Returns the next `count` rows that depend on all containers, and `None` after the last one.
-    pub(super) fn next_combined(&mut self, count: usize) -> Option<FleetRows> {
-        if let Aggregate::Combined { combiner, combination, usages } =
-            mem::replace(&mut self.aggregate, Aggregate::None)
-        {
-            let mut rows = combiner.finish();
-            if self.consumption.is_some() {
-                usages.join_combined(&mut rows, combination);
-            }
-            self.combined = rows.into_iter();
+    pub fn next_combined(&mut self, count: usize) -> Option<FleetRows> {
+        if let Aggregate::Combined(totals) = mem::replace(&mut self.aggregate, Aggregate::None) {
+            self.combined = totals.finish().into_iter();
         }
         (self.combined.len() > 0).then(|| FleetRows::Combined(self.combined.by_ref().take(count).collect()))
     }
@@ -216,7 +237,7 @@ impl Footprint for Rows {
             Aggregate::None | Aggregate::Arrived(_) => 0,
             Aggregate::Newest(newest) | Aggregate::Gauges { newest, .. } => newest.footprint(),
             Aggregate::Totals(totalizer) => totalizer.footprint(),
-            Aggregate::Combined { combiner, usages, .. } => combiner.footprint() + usages.footprint(),
+            Aggregate::Combined(totals) => totals.footprint(),
         };
         let unread = match self.open.as_ref().map(|(_, unread)| unread) {
             Some(Unread::Measured(measured)) => {
@@ -260,7 +281,7 @@ impl Aggregate {
                 *count += gauges.len();
                 (Some(FleetRows::Gauges { container, gauges }), true)
             }
-            Aggregate::Totals(_) | Aggregate::Combined { .. } => {
+            Aggregate::Totals(_) | Aggregate::Combined(_) => {
                 (Some(FleetRows::Totals { container, totals: self.summarize(bases, runs, is_last) }), is_last)
             }
         }
@@ -278,7 +299,7 @@ impl Aggregate {
                 }
                 totals
             }
-            Aggregate::Combined { combiner, .. } => {
+            Aggregate::Combined(FleetTotals { combiner, .. }) => {
                 bases.iter().for_each(|reading| combiner.precede(reading));
                 for run in &runs {
                     match run {
@@ -299,9 +320,7 @@ impl Aggregate {
         let (count, remedy) = match self {
             Aggregate::Newest(newest) => (newest.len(), "select names, or fewer readings of each"),
             Aggregate::Gauges { newest, count } => (newest.len() + count, "select names or containers"),
-            Aggregate::Combined { combiner, usages, .. } => {
-                (combiner.row_count().max(usages.row_count()), FEWER_INTERVALS)
-            }
+            Aggregate::Combined(totals) => (totals.row_count(), FEWER_INTERVALS),
             _ => return Ok(()),
         };
         check_rows(count, remedy)
@@ -312,7 +331,7 @@ fn check_rows(count: usize, remedy: &str) -> Result<(), Refusal> {
     if count <= BUFFERED_ROWS_MAX { Ok(()) } else { Err(too_many_rows(remedy)) }
 }
 
-pub(super) fn too_many_rows(remedy: &str) -> Refusal {
+pub(crate) fn too_many_rows(remedy: &str) -> Refusal {
     Refusal::new(
         StatusCode::BadRequest,
         format!("the result has more than {BUFFERED_ROWS_MAX} rows; {remedy}"),

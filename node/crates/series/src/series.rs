@@ -1,15 +1,11 @@
 //! The sorted readings of one container, starting with the page that a fleet query has returned.
 
-use super::{
-    super::{Source, merge::Run, selected::Selected},
-    Requester,
-    newest::Newest,
-};
+use crate::{PageSource, merge::Run, newest::Newest, selected::Selected};
 use banyan_codec::internal::Footprint;
 use banyan_codec::readings::Reading;
 use banyan_http::handler::Selection;
 use banyan_model::{
-    Method, Path, RequestPrimitive, ResponsePrimitive,
+    Path, ResponsePrimitive,
     name_index::NameTimes,
     readings::{READINGS, ReadingsPage},
 };
@@ -18,17 +14,19 @@ use std::{collections::HashMap, mem, sync::Arc};
 /// Number of readings before a period among which the base of each increase is searched.
 const PRECEDING_MAX: usize = 10_000;
 
-pub(super) struct Series {
-    source: Source,
+pub(crate) struct Series {
+    source: Arc<dyn PageSource>,
+    container: Path,
+    selected: Selected,
     first_page: Option<ReadingsPage>,
     /// True if no instance after the first page overlaps its last one.
-    pub(super) is_disjoint: bool,
+    pub(crate) is_disjoint: bool,
     /// The index of the container, if the query wants the newest readings.
-    pub(super) name_times: NameTimes,
+    pub(crate) name_times: NameTimes,
 }
 
 /// Finds the last value of each counter before a period. It reads only as far back as the period's quantities require.
-pub(super) struct Bases {
+pub(crate) struct Bases {
     /// The readings before the period, newest first.
     preceding: Series,
     examined: usize,
@@ -40,52 +38,51 @@ type Quantity = (Option<Arc<str>>, Option<Arc<str>>);
 
 impl Series {
     /// The readings are sorted newest first if `selection.newest` is set.
-    pub(super) fn new(
-        requester: &Requester,
+    pub(crate) fn new(
+        source: &Arc<dyn PageSource>,
         container: &Path,
         selection: Selection,
         page: ReadingsPage,
     ) -> Series {
-        let request =
-            RequestPrimitive::new(Method::Retrieve, container.child(READINGS), requester.entity.clone());
-        let source = Source {
-            client: requester.client.clone(),
-            request,
-            timeout: requester.timeout,
+        Series {
+            source: Arc::clone(source),
+            container: container.clone(),
             selected: Selected::new(selection),
-        };
-        Series { source, first_page: Some(page), is_disjoint: false, name_times: NameTimes::new() }
+            first_page: Some(page),
+            is_disjoint: false,
+            name_times: NameTimes::new(),
+        }
     }
 
-    pub(super) fn is_complete(&self) -> bool {
-        self.source.selected.is_complete()
+    pub(crate) fn is_complete(&self) -> bool {
+        self.selected.is_complete()
     }
 
     /// Skips the readings that cannot be among the newest of these names. No names stand for all names.
-    pub(super) fn skip_to_missing(&mut self, newest: &Newest, names: &[String]) {
-        let selected = &mut self.source.selected;
+    pub(crate) fn skip_to_missing(&mut self, newest: &Newest, names: &[String]) {
+        let selected = &mut self.selected;
         selected.skip_to(newest.newest_missing(names, &self.name_times, selected.position()));
     }
 
     /// Returns the readings that the next page completes.
-    pub(super) async fn next(&mut self) -> Result<Vec<Run>, ResponsePrimitive> {
+    pub(crate) async fn next(&mut self) -> Result<Vec<Run>, ResponsePrimitive> {
         let page = match self.first_page.take() {
             Some(page) => page,
-            None => self.source.next_page().await.map_err(|response| {
+            None => self.source.page(&self.container, self.selected.query()).await.map_err(|response| {
                 let info =
-                    format!("cannot read the rest of {}: {}", self.source.request.target, response.info);
+                    format!("cannot read the rest of {}: {}", self.container.child(READINGS), response.info);
                 ResponsePrimitive { info, ..response }
             })?,
         };
         let mut runs = Vec::new();
-        self.source.selected.add_page(page, mem::take(&mut self.is_disjoint), |run| runs.push(run));
+        self.selected.add_page(page, mem::take(&mut self.is_disjoint), |run| runs.push(run));
         Ok(runs)
     }
 }
 
 impl Footprint for Series {
     fn footprint(&self) -> usize {
-        self.source.selected.footprint()
+        self.selected.footprint()
     }
 }
 
@@ -96,12 +93,12 @@ impl Footprint for Bases {
 }
 
 impl Bases {
-    pub(super) fn new(preceding: Series) -> Bases {
+    pub(crate) fn new(preceding: Series) -> Bases {
         Bases { preceding, examined: 0, found: HashMap::new() }
     }
 
     /// Returns the preceding readings of the quantities that occur for the first time.
-    pub(super) async fn of(&mut self, runs: &[Run]) -> Result<Vec<Reading>, ResponsePrimitive> {
+    pub(crate) async fn of(&mut self, runs: &[Run]) -> Result<Vec<Reading>, ResponsePrimitive> {
         let mut bases = Vec::new();
         for quantity in runs.iter().flat_map(numeric_quantities).collect::<Vec<_>>() {
             while !self.found.contains_key(&quantity)

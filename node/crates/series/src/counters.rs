@@ -1,7 +1,7 @@
 //! Reads the period of one container, and as much before and after it as the consumption of its counters requires.
 
 use super::{
-    super::merge::Run,
+    merge::Run,
     rows::{FEWER_INTERVALS, too_many_rows},
     series::Series,
 };
@@ -11,7 +11,7 @@ use banyan_codec::{
 };
 use banyan_model::{Refusal, ResponsePrimitive, Timestamp};
 
-pub(super) struct Counters {
+pub(crate) struct Counters {
     consumption: Consumption,
     /// The readings from the start of the period on, without an end.
     following: Series,
@@ -21,7 +21,7 @@ pub(super) struct Counters {
 }
 
 impl Counters {
-    pub(super) fn new(
+    pub(crate) fn new(
         consumption: Consumption,
         following: Series,
         preceding: Option<Series>,
@@ -31,7 +31,7 @@ impl Counters {
     }
 
     /// Reads a page. Returns the bases of the increases that start in it, and its readings that are in the period.
-    pub(super) async fn next(&mut self) -> Result<(Vec<Reading>, Vec<Reading>), ResponsePrimitive> {
+    pub(crate) async fn next(&mut self) -> Result<(Vec<Reading>, Vec<Reading>), ResponsePrimitive> {
         let mut readings = Run::concat(self.following.next().await?);
         while let Some(preceding) = &mut self.preceding
             && !preceding.is_complete()
@@ -45,7 +45,7 @@ impl Counters {
     }
 
     /// Returns the consumption, or `None` if it needs a further page.
-    pub(super) fn finish(&mut self) -> Result<Option<Usages>, Refusal> {
+    pub(crate) fn finish(&mut self) -> Result<Option<Usages>, Refusal> {
         let is_complete = self.following.is_complete() || !self.consumption.needs_later();
         is_complete.then(|| self.consumption.finish().map_err(rejection)).transpose()
     }
