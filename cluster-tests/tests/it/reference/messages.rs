@@ -240,14 +240,22 @@ fn the_imported_readings_of_a_gateway_reach_the_copy_in_the_cluster() {
         let options = json!({"searchStrings": {"searchString": [OPTIONS]}});
         meter.put(&format!("{DATA}/searchStrings"), options).await.expect(200);
         meter.post(&format!("{DATA}/readings"), message).await.expect(201);
+        // The reason for this message is longer than a searchString may be, which must not stop the forwarding.
+        let unreadable =
+            json!({"ä".repeat(120): 1, "x": {"ö".repeat(120): {"ü".repeat(120): 1}}}).to_string();
+        let instance = json!({"contentInstance": {"content": {"contentType": "application/json", "textContent": unreadable}}});
+        meter.post(&format!("{DATA}/contentInstances"), instance).await.expect(201);
+        meter.post(&format!("{DATA}/readings"), 3).await.expect(201);
         meter.post(&format!("{DATA}/readings"), message).await.expect(200);
         for (client, container) in [(meter, DATA), (site.administrator(), COPY)] {
-            wait_for_readings(&client, container, &[1, 2]).await;
+            wait_for_readings(&client, container, &[1, 2, 3]).await;
             assert_eq!(
                 numbers(&client, container, i64::MAX).await[0],
                 ("2026-01-05T10:00:00Z".to_owned(), "kWh".to_owned(), 1.0)
             );
-            assert_eq!(instances(&client, container, "").await[0].0, message);
+            let stored = instances(&client, container, "").await;
+            assert_eq!(stored[0].0, message);
+            assert!(stored[1].1.contains("unreadable: ") && stored[1].1.len() > 256, "{stored:?}");
         }
     });
 }

@@ -100,7 +100,9 @@ pub fn with_converted_readings(import: &Import, media_type: Option<&str>, bytes:
         [b'{' | b'[', ..] => "application/json",
         _ => "text/plain",
     };
-    let is_declared = |declared: &&str| !declared.starts_with("application/x-www-form-urlencoded");
+    // A forwarded readings type must be ASCII.
+    let is_declared =
+        |declared: &&str| declared.is_ascii() && !declared.starts_with("application/x-www-form-urlencoded");
     let mut readings_type = [media_type.filter(is_declared).unwrap_or(guessed), CONVERTED].concat();
     for byte in part.bytes {
         if byte.is_ascii_graphic() && !matches!(byte, b'%' | b';') {

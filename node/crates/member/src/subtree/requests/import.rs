@@ -135,7 +135,7 @@ pub(super) fn import_instance(shard: &Inner, command: &mut Command, options: &st
         Err(labels) => {
             readings.span = None;
             mark_readings_type(representation, unreadable_type(&content_type));
-            add_search_strings(representation, labels);
+            add_search_strings(shard, representation, labels);
             NameSet::from_iter([]).mark(representation);
         }
     }
@@ -184,16 +184,29 @@ fn read(
         message_options(options).and_then(|options| import_message(media_type, bytes, &options, at));
     message.map_err(|refusal| {
         shard.imports.unreadable.inc();
-        // The reason quotes the message, and must be valid in XML.
-        let is_invalid = |c: char| c.is_control() || u32::from(c) & 0xfffe == 0xfffe;
-        let reason = format!("{UNREADABLE}: {}", refusal.info.replace(is_invalid, " "));
-        vec![UNREADABLE.to_owned(), reason]
+        labels(&refusal.info, shard.config.policy.search_string_bytes_max as usize)
     })
 }
 
-fn add_search_strings(instance: &mut Representation, mut added: Vec<String>) {
+/// Returns the searchStrings for a reason, which quotes the message. They must be as valid as a client's, because an SCL
+/// would otherwise reject the forwarded instance. A `bytes_max` of 0 is no limit.
+fn labels(reason: &str, bytes_max: usize) -> Vec<String> {
+    let is_noncharacter = |c: char| matches!(c, '\u{fdd0}'..='\u{fdef}') || u32::from(c) & 0xfffe == 0xfffe;
+    let mut reason =
+        format!("{UNREADABLE}: {}", reason.replace(|c: char| c.is_control() || is_noncharacter(c), " "));
+    if bytes_max > 0 {
+        reason.truncate(reason.floor_char_boundary(bytes_max));
+    }
+    vec![UNREADABLE.to_owned(), reason]
+}
+
+/// Adds as many searchStrings as the policy allows.
+fn add_search_strings(shard: &Inner, instance: &mut Representation, mut added: Vec<String>) {
     if let Some(Value::List(own)) = instance.get("searchStrings") {
         added.splice(..0, own.iter().cloned());
+    }
+    if let count_max @ 1.. = shard.config.policy.search_strings_max {
+        added.truncate(count_max as usize);
     }
     instance.set("searchStrings", Value::List(added));
 }
