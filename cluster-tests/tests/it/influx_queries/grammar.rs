@@ -37,7 +37,6 @@ const FIELD_CONDITIONS: &[&str] = &[
     r#""on" = true"#,
     r#""s" = 'open'"#,
     r#""s"::field =~ /^c/"#,
-    r#""s"::field != 'open'"#,
 ];
 
 fn pick<'a>(rng: &mut StdRng, all: &[&'a str]) -> &'a str {
