@@ -126,6 +126,9 @@ impl Installation {
         ));
         if options.cluster_binaries.is_some() {
             // Release 0.4.0 would reject these settings.
+            for node in &installation.nodes {
+                node.edit_settings(|settings| assert!(settings.remove("policy").is_some()));
+            }
             for edge in &installation.edges {
                 edge.edit_settings(|settings| {
                     for (section, setting) in [
@@ -201,7 +204,8 @@ impl Installation {
     /// Removes the gateway's settings that release 0.4.0 does not know, so that the gateway serves plain HTTP.
     pub fn use_gateway_settings_of_0_4(&self) {
         self.gateway.edit_settings(|settings| {
-            settings.retain(|key, _| !["listen_tls", "plain_forms", "tls", "mqtt", "egress"].contains(&key));
+            let unknown = ["listen_tls", "plain_forms", "tls", "policy", "mqtt", "egress"];
+            settings.retain(|key, _| !unknown.contains(&key));
             settings.insert("listen".to_owned(), format!("{}:8080", self.gateway.host).into());
         });
     }
