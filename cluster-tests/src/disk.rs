@@ -61,28 +61,23 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// Creates the disk for the process that works on `dir`. The shim and the control file are created in `work`.
+    /// Creates the disk for a process that works on `dir`, which is below `work`. The shim and the control file `name` are
+    /// created in `work`.
     ///
     /// # Errors
     /// There is no C compiler, or `work` cannot be written.
-    pub fn new(dir: &Path, work: &Path) -> Result<Disk, String> {
-        let name = dir.file_name().unwrap_or_default();
-        Disk::named(&name.to_string_lossy(), Path::new(name), work)
-            .map(|disk| Disk { folder: dir.to_owned(), ..disk })
-    }
-
-    /// Like [`Disk::new`], for a directory that several processes share. `dir` is relative to `work`.
-    pub(crate) fn named(name: &str, dir: &Path, work: &Path) -> Result<Disk, String> {
+    pub fn new(name: &str, dir: &Path, work: &Path) -> Result<Disk, String> {
+        let relative = dir.strip_prefix(work).map_err(|error| format!("{}: {error}", dir.display()))?;
         let text = |error: std::io::Error| format!("{}: {error}", work.display());
         let shim = compile_shim(work)?;
         let path = work.join(format!("{name}.disk"));
         let control = File::options().read(true).write(true).create(true).truncate(true).open(&path);
         let control = control.map_err(text)?;
         control.set_len(SIZE).map_err(text)?;
-        let mut below = fs::canonicalize(work).map_err(text)?.join(dir);
+        let mut below = fs::canonicalize(work).map_err(text)?.join(relative);
         below.push("");
         control.write_all_at(below.as_os_str().as_bytes(), FOLDER_AT).map_err(text)?;
-        Ok(Disk { shim, folder: work.join(dir), path, control })
+        Ok(Disk { shim, folder: dir.to_owned(), path, control })
     }
 
     /// Enables power cuts from the process's next start: overwritten data is saved until the next sync.
@@ -266,7 +261,7 @@ mod tests {
     fn disk(work: &Path) -> Option<(Disk, PathBuf)> {
         let dir = work.join("data");
         fs::create_dir(&dir).unwrap();
-        let disk = Disk::new(&dir, work).inspect_err(|why| banyan_testkit::skip::report("cc", why));
+        let disk = Disk::new("data", &dir, work).inspect_err(|why| banyan_testkit::skip::report("cc", why));
         Some((disk.ok()?, dir))
     }
 
@@ -333,7 +328,7 @@ mod tests {
     #[test]
     fn clock_skew_affects_only_one_process() {
         let work = tempfile::tempdir().unwrap();
-        let disk = match Disk::new(&work.path().join("data"), work.path()) {
+        let disk = match Disk::new("data", &work.path().join("data"), work.path()) {
             Ok(disk) => disk,
             Err(why) => return banyan_testkit::skip::report("cc", why),
         };

@@ -113,7 +113,7 @@ impl Installation {
             contact: Contact::start(&root.join("contact-ca.pem")).await,
             bootstraps: options.bootstrap,
             archive: archive.clone(),
-            operator_shim: Disk::new(&root.join("operator"), root).expect("the shim compiles"),
+            operator_shim: Disk::new("operator", &root.join("operator"), root).expect("the shim compiles"),
             directory,
             _network: reservation,
         };

@@ -42,7 +42,6 @@ impl Service {
         directory: &Path,
         logs: &Path,
     ) -> Service {
-        let below = directory.strip_prefix(logs).expect("the settings are below the logs");
         Service {
             host: host.to_owned(),
             binaries: binaries.clone(),
@@ -51,7 +50,7 @@ impl Service {
             role,
             directory: directory.to_owned(),
             logs: logs.to_owned(),
-            shim: Disk::named(&format!("{role}-{host}"), below, logs).expect("the shim compiles"),
+            shim: Disk::new(&format!("{role}-{host}"), directory, logs).expect("the shim compiles"),
             process: None,
         }
     }

@@ -47,6 +47,21 @@ fn another_operators_gateway_cannot_manage_a_device() {
 }
 
 #[test]
+fn a_report_that_the_cluster_rejects_is_not_acknowledged() {
+    beside(Duration::from_secs(120), || async {
+        let cluster = cluster(Config::single()).await;
+        let edge = Edge::start(&cluster, &["a"]).await;
+        let device = CwmpBox::new(edge.device("a"));
+        let without_scl = device.session(["1 BOOT"]).await;
+        assert!(matches!(without_scl, Err(SessionError::Refused(500))), "{without_scl:?}");
+
+        let mut owner = registered(&cluster, "a").await;
+        sessions(&device, "1 BOOT").await.expect("a session");
+        expect("its report", 200, owner.retrieve("/m2m/scls/a/mgmtObjs/deviceInfo").await);
+    });
+}
+
+#[test]
 #[ignore = "gate"]
 fn a_device_authenticates_with_its_certificate() {
     waiting(Duration::from_secs(120), || async {

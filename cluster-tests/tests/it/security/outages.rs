@@ -191,7 +191,7 @@ fn an_edge_without_a_cluster_map_rejects_no_key() {
 fn a_wrong_or_jumping_clock_at_the_gateway_expires_no_key() {
     const DAY_S: i64 = 86_400;
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let clock = match Disk::new(&dir.path().join("unused"), dir.path()) {
+    let clock = match Disk::new("clock", &dir.path().join("unused"), dir.path()) {
         Ok(clock) => clock,
         Err(why) => return skip::report("cc", why),
     };

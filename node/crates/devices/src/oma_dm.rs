@@ -14,7 +14,6 @@ use crate::{
         now, plain,
         presets::PresetRound,
         trace::Trace,
-        try_later,
         writer::{DeviceReport, Unstored},
     },
     config,
@@ -299,8 +298,8 @@ impl Devices {
                 if reply.is_last {
                     self.results.report_trace(&open.device, std::mem::take(&mut open.trace)).await;
                     self.results.finish_presets(&open.device, &mut open.presets).await;
-                    if self.end_dm(scl, &open).await.is_err() {
-                        return try_later("failed to store the report");
+                    if let Err(unstored) = self.end_dm(scl, &open).await {
+                        return unstored.response();
                     }
                 }
                 self.send_reply(open, reply)

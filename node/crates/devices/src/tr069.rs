@@ -327,7 +327,7 @@ impl Devices {
         let report = report::of_session(open, self.takes_datagrams);
         match self.writer.write(scl.clone(), report, self.timeout).await {
             Ok(()) => plain(StatusCode::NO_CONTENT, ""),
-            Err(_) => try_later("failed to store the report"),
+            Err(unstored) => unstored.response(),
         }
     }
 }

@@ -1,15 +1,17 @@
 //! Writes device reports to the tree with limited concurrency. When a whole region powers up, the remaining reports are
 //! queued, and further devices are told to retry later.
 
-use super::{sessions::Sessions, stored::TreeClient};
+use super::{plain, sessions::Sessions, stored::TreeClient, try_later};
 use crate::metrics::DeviceMetrics;
 use banyan_client::Client;
+use banyan_http::Response;
 use banyan_management::{
     cwmp::{ObjectReport, TableReport},
     location::Position,
     mapping::Object,
 };
 use banyan_model::{Path, Scl, query::WantedObject};
+use http::StatusCode;
 use parking_lot::Mutex;
 use std::{
     collections::HashMap,
@@ -73,7 +75,22 @@ impl From<DeviceReport> for SessionReport {
 pub(crate) enum Unstored {
     /// The report, or a newer one that has replaced it, is still in this edge.
     Queued,
+    /// The write may succeed later.
     Failed(String),
+    /// The tree does not accept the report, for example because the device has no scl.
+    Rejected(String),
+}
+
+impl Unstored {
+    /// Returns the response that fails a session, so that the device repeats its report.
+    pub(crate) fn response(&self) -> Response {
+        match self {
+            Unstored::Queued | Unstored::Failed(_) => try_later("failed to store the report"),
+            Unstored::Rejected(why) => {
+                plain(StatusCode::INTERNAL_SERVER_ERROR, &format!("cannot store the report: {why}"))
+            }
+        }
+    }
 }
 
 /// Queues device reports and writes them to the tree.
@@ -108,8 +125,7 @@ impl ReportWriter {
     /// the repeated session has less to store.
     ///
     /// # Errors
-    /// The report is not stored yet, so it must not be acknowledged. A report that can never be stored is only
-    /// logged, because a device may postpone its commands until a session succeeds.
+    /// The report is not stored, so it must not be acknowledged.
     pub(crate) async fn write(
         self: &Arc<ReportWriter>,
         scl: Scl,
@@ -153,17 +169,11 @@ impl ReportWriter {
         if is_newest() {
             self.newest.lock().remove(device);
         }
-        match result {
-            Ok(()) => self.record_stored(statement),
-            Err(why) => {
-                self.metrics.sessions.unstored.inc();
-                warn!(%device, why, "failed to store a device report");
-                if tree.has_temporary_failure() {
-                    return Err(Unstored::Failed(why));
-                }
-            }
-        }
-        Ok(())
+        result.map(|()| self.record_stored(statement)).map_err(|why| {
+            self.metrics.sessions.unstored.inc();
+            warn!(%device, why, "failed to store a device report");
+            if tree.has_temporary_failure() { Unstored::Failed(why) } else { Unstored::Rejected(why) }
+        })
     }
 
     fn record_stored(&self, statement: &DeviceReport) {

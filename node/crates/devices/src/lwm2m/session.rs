@@ -203,7 +203,7 @@ impl<'a> Lwm2mSession<'a> {
         match stored.await {
             // The edge has read the description, so nothing is acknowledged. The device may sleep for a long time after
             // this session, which must therefore go on to start its observations.
-            Ok(()) | Err(Unstored::Queued) => {}
+            Ok(()) | Err(Unstored::Queued | Unstored::Rejected(_)) => {}
             Err(Unstored::Failed(why)) => return Err(SessionError::Tree(why)),
         }
         self.server.tree().add_commands(path, &COMMANDS).await.map_err(SessionError::Tree)?;
