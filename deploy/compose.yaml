@@ -116,6 +116,7 @@ services:
     configs:
       - {source: datasource, target: /etc/grafana/provisioning/datasources/banyan.yaml}
       - {source: dashboards, target: /etc/grafana/provisioning/dashboards/banyan.yaml}
+      - {source: history-alerts, target: /etc/grafana/provisioning/alerting/banyan.json}
       - {source: readings, target: /etc/grafana/readings/readings.json}
       - {source: history, target: /etc/grafana/readings/history.json}
     volumes: ["grafana:/var/lib/grafana", "../helm/banyan/files/dashboards:/etc/grafana/dashboards:ro"]
@@ -139,5 +140,6 @@ configs:
   reading-alerts: {file: compose/reading-alerts.yaml}
   readings: {file: compose/readings.json}
   history: {file: compose/history.json}
+  history-alerts: {file: compose/history-alerts.json}
   datasource: {file: compose/datasource.yaml}
   dashboards: {file: compose/dashboards.yaml}

@@ -7,6 +7,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use banyan_model::Timestamp;
+use banyan_net::percent;
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::task::JoinHandle;
@@ -25,6 +26,10 @@ const QUERY_DELAY: Duration = Duration::from_millis(700);
 const START_MS: i64 = 1_767_571_200_000;
 /// The operations of a writer, in turn. A deletion removes the first of the two readings of the write before it.
 const OPERATIONS: [&str; 3] = ["CSV import", "InfluxDB write", "deletion of readings"];
+const READINGS: &str = "/m2m/readings?container=%2B/meter";
+/// The nodes aggregate this statement. Each interval has at most one reading.
+const SUMS: &str = r#"SELECT sum("kWh"), sum("energy.kWh") FROM meter WHERE time >= '2026-01-05' AND time < '2026-01-06'
+    GROUP BY time(1s), application fill(none)"#;
 
 /// The container and the value of a reading.
 type Key = (String, i64);
@@ -144,18 +149,28 @@ async fn read(mut device: Device, ledger: Ledger, stop: Arc<AtomicBool>) -> (Tal
     (tally, checked)
 }
 
-/// Returns the verdict on a query for all readings and one for the newest, or the reason why there is none.
+/// Returns the verdict on queries for all readings, for the newest, and for InfluxQL aggregates, or the reason why there is none.
 async fn query(device: &mut Device, ledger: &Ledger) -> Result<Result<usize, String>, Answer> {
     let before = ledger.lock().clone();
-    let all = fetch(device, "").await?;
-    let newest = fetch(device, "&newest=1").await?;
+    let all = fetch(device, READINGS, parse).await?;
+    let newest = fetch(device, &format!("{READINGS}&newest=1"), parse).await?;
+    let sums =
+        fetch(device, &format!("/query?db=%2B/meter&epoch=ms&q={}", percent::encode(SUMS)), parse_sums)
+            .await?;
     let after = ledger.lock();
-    Ok(all.and_then(|all| Ok(check(&all, &before, &after)? + check_newest(&newest?, before, &after)?)))
+    Ok(all.and_then(|all| {
+        Ok(check(&all, &before, &after)?
+            + check(&sums?, &before, &after)?
+            + check_newest(&newest?, before, &after)?)
+    }))
 }
 
-async fn fetch(device: &mut Device, parameters: &str) -> Result<Result<Vec<Key>, String>, Answer> {
-    let reply =
-        device.request("GET", &format!("/m2m/readings?container=%2B/meter{parameters}"), &[], b"").await;
+async fn fetch(
+    device: &mut Device,
+    path: &str,
+    parse: fn(&[u8]) -> Result<Vec<Key>, String>,
+) -> Result<Result<Vec<Key>, String>, Answer> {
+    let reply = device.request("GET", path, &[], b"").await;
     match (judge(&reply), reply) {
         (Answer::Acknowledged, Ok(reply)) => Ok(parse(&reply.body)),
         (outcome, _) => {
@@ -174,6 +189,26 @@ fn parse(body: &[u8]) -> Result<Vec<Key>, String> {
         is_on_time.then_some((row["container"].as_str()?.to_owned(), value))
     };
     rows.iter().map(|row| key(row).ok_or_else(|| format!("invalid reading: {row}"))).collect()
+}
+
+/// Returns the reading in each interval of [`SUMS`]. One that a node has added twice has the wrong time.
+fn parse_sums(body: &[u8]) -> Result<Vec<Key>, String> {
+    let document: Value =
+        serde_json::from_slice(body).map_err(|error| format!("invalid response: {error}"))?;
+    let result = &document["results"][0];
+    if !result.is_object() || result.get("error").is_some() {
+        return Err(format!("no result: {document}"));
+    }
+    let mut keys = Vec::new();
+    for series in result["series"].as_array().into_iter().flatten() {
+        let container = format!("{}/meter", series["tags"]["application"].as_str().unwrap_or_default());
+        for row in series["values"].as_array().into_iter().flatten() {
+            let value = row[1].as_f64().or(row[2].as_f64()).map(|value| value as i64);
+            let value = value.filter(|value| row[0].as_i64() == Some(START_MS + 1_000 * value));
+            keys.push((container.clone(), value.ok_or_else(|| format!("invalid sum: {row}"))?));
+        }
+    }
+    Ok(keys)
 }
 
 /// Compares the rows of a response with what the writers knew before the request and after the response.

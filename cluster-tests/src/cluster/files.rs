@@ -104,7 +104,8 @@ impl Cluster {
                 let node = member(name, &binaries.node, &["node"], text, &node_admin[i], &rpc[i]);
                 let place = config.lan.clone().map(|lan| (lan, i));
                 let disk = config.disks.then(|| {
-                    Disk::new(&node.name, &folder.join(&node.name), &folder).expect("the machine has a C compiler")
+                    Disk::new(&node.name, &folder.join(&node.name), &folder)
+                        .expect("the machine has a C compiler")
                 });
                 if let Some(disk) = disk.as_ref().filter(|_| config.power_cuts) {
                     disk.keep_replaced().expect("the cluster's directory can be written");

@@ -1,7 +1,9 @@
 //! The readings of many containers: selection, access rights, summaries, the feed, and the format for Prometheus.
 
 mod consumption;
+mod large;
 mod newest;
+mod permissions;
 mod tombstones;
 
 use std::collections::BTreeMap;
@@ -76,6 +78,28 @@ async fn containers(cluster: &Cluster, from: &str, path: &str) -> String {
     let mut names: Vec<&str> = rows.iter().filter_map(|row| row["container"].as_str()).collect();
     names.sort_unstable();
     names.join(" ")
+}
+
+#[test]
+fn a_lorawan_webhook_gives_each_device_its_series() {
+    beside(LIMIT, || async {
+        let cluster = cluster(Config::single()).await;
+        let readings = meter(&cluster, "lorawan", &[]).await;
+        for (device, m3) in [("0101", 41.5), ("0202", 930.1)] {
+            let uplink = json!({"time": "2026-01-21T00:00:00Z", "deviceInfo": {"devEui": device}, "object": {"m3": m3}});
+            ok(
+                &cluster,
+                "POST",
+                &format!("{readings}?name-column=deviceInfo.devEui&event=up"),
+                &uplink.to_string(),
+            )
+            .await;
+        }
+        assert_eq!(
+            lines(&cluster, &format!("{readings}?since=2026-01-21")).await,
+            ["2026-01-21T00:00:00Z,0101.object.m3,41.5,", "2026-01-21T00:00:00Z,0202.object.m3,930.1,"]
+        );
+    });
 }
 
 #[test]

@@ -5,6 +5,8 @@ mod oracle;
 
 use std::time::Duration;
 
+use banyan_http::request::readings::now;
+use banyan_model::Timestamp;
 use banyan_net::percent;
 use cluster_tests::cluster::Config;
 use cluster_tests::device::Device;
@@ -106,7 +108,7 @@ fn a_pattern_is_a_database_with_what_the_client_may_read() {
 }
 
 #[test]
-fn the_dashboard_of_the_compose_setup_has_data() {
+fn the_dashboard_and_the_alert_of_the_compose_setup_have_data() {
     beside(LIMIT, || async {
         let cluster = cluster(Config::single()).await;
         ok(
@@ -137,6 +139,40 @@ fn the_dashboard_of_the_compose_setup_has_data() {
         for (panel, expected) in [1, 3].into_iter().enumerate() {
             let statement = expanded(&dashboard["panels"][panel]["targets"][0]["query"], &variables);
             assert_eq!(rows(&mut client, "#", &statement).await, json!([["2026-01-05T00:00:00Z", expected]]));
+        }
+
+        let alerts: Value =
+            serde_json::from_str(include_str!("../../../deploy/compose/history-alerts.json")).unwrap();
+        let hours_ago = |hours: i64| Timestamp(now().0 - hours * 3_600_000);
+        let readings = format!("time,kWh\n{},100\n{},250\n", hours_ago(5), hours_ago(1));
+        ok(&cluster, "POST", &meter(&cluster, "b", &[]).await, &readings).await;
+        let statement = alerts["groups"][0]["rules"][0]["data"][0]["model"]["query"].as_str().unwrap();
+        let (_, document) = query(&mut client, "db=%23", statement).await;
+        let series = &document["results"][0]["series"][0];
+        assert_eq!(
+            (&series["tags"]["application"], &series["values"][0][1]),
+            (&json!("b"), &json!(150)),
+            "{document}"
+        );
+    });
+}
+
+#[test]
+fn dots_in_fields_and_measurements_stay_apart_in_a_bucket_with_a_tag() {
+    beside(LIMIT, || async {
+        let cluster = cluster(Config::single()).await;
+        let mut client = Device::new(cluster.edges(), "");
+        for line in ["a.b,meter=m c=1 1767607200", "a,meter=m b.c=2 1767607200"] {
+            let path = "/write?db=fleet/%7Bmeter%7D&precision=s";
+            let reply = client.request("POST", path, &[], line.as_bytes()).await.unwrap();
+            assert_eq!(reply.status, 204, "{}", reply.text());
+        }
+        for (statement, expected) in [
+            (r#"SELECT c FROM "a.b""#, json!([["2026-01-05T10:00:00Z", 1]])),
+            (r#"SELECT "b.c" FROM a"#, json!([["2026-01-05T10:00:00Z", 2]])),
+            ("SHOW FIELD KEYS FROM a", json!([["b.c", "float"]])),
+        ] {
+            assert_eq!(rows(&mut client, "fleet/{meter}", statement).await, expected, "{statement}");
         }
     });
 }

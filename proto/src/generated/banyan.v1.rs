@@ -5991,15 +5991,18 @@ pub struct FleetQuery {
     /// If there are any, the node may leave out the containers that have none of these names in the period.
     #[prost(string, repeated, tag = "13")]
     pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// If set, the node may add containers to `FleetPage.combined` instead of returning them.
+    /// If one of these is set, the node may evaluate containers instead of returning their instances.
     #[prost(message, optional, tag = "14")]
-    pub combining: ::core::option::Option<Combining>,
+    pub summarizing: ::core::option::Option<Summarizing>,
+    #[prost(message, optional, tag = "15")]
+    pub statement: ::core::option::Option<InfluxStatement>,
 }
-/// The parameters `combine`, `every`, `zone`, `since` and `until` of a query.
+/// The parameters `combine`, `every`, `zone`, `offset`, `since` and `until` of a query.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Combining {
-    #[prost(string, tag = "1")]
-    pub combination: ::prost::alloc::string::String,
+pub struct Summarizing {
+    /// If absent, the result is in `FleetContainer.totals`.
+    #[prost(string, optional, tag = "1")]
+    pub combination: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(uint64, tag = "2")]
     pub every_ms: u64,
     #[prost(uint32, tag = "3")]
@@ -6012,12 +6015,76 @@ pub struct Combining {
     pub until_ms: ::core::option::Option<i64>,
     #[prost(bool, tag = "7")]
     pub has_consumption: bool,
+    #[prost(uint32, tag = "8")]
+    pub offset_ms: u32,
 }
-/// As `FleetTotals`, `PartialSeries` and `PartialRow` in the codec.
+/// As `StatementSource` in the crate `influxql`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct InfluxStatement {
+    #[prost(string, tag = "1")]
+    pub text: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub database: ::prost::alloc::string::String,
+    #[prost(sint64, tag = "3")]
+    pub now_ms: i64,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PartialResult {
+    /// As `FleetTotals`, `PartialSeries` and `PartialRow` in the codec.
     #[prost(message, repeated, tag = "1")]
     pub series: ::prost::alloc::vec::Vec<PartialSeries>,
+    /// As `PartialExecution::finish` in the crate `influxql` encodes it.
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub statement: ::core::option::Option<::prost::bytes::Bytes>,
+}
+/// As `Totals` in the codec. Numbers are in JSON syntax.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TotalsRow {
+    #[prost(sint64, tag = "1")]
+    pub time_ms: i64,
+    #[prost(string, optional, tag = "2")]
+    pub name: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "3")]
+    pub unit: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "4")]
+    pub min: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "5")]
+    pub max: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "6")]
+    pub mean: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "7")]
+    pub first: ::core::option::Option<ReadingValue>,
+    #[prost(message, optional, tag = "8")]
+    pub last: ::core::option::Option<ReadingValue>,
+    #[prost(uint64, tag = "9")]
+    pub count: u64,
+    #[prost(string, optional, tag = "10")]
+    pub sum: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "11")]
+    pub increase: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(uint64, tag = "12")]
+    pub resets: u64,
+    #[prost(string, optional, tag = "13")]
+    pub consumption: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(bool, tag = "14")]
+    pub is_estimated: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadingValue {
+    #[prost(oneof = "reading_value::Kind", tags = "1, 2, 3")]
+    pub kind: ::core::option::Option<reading_value::Kind>,
+}
+/// Nested message and enum types in `ReadingValue`.
+pub mod reading_value {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Kind {
+        #[prost(string, tag = "1")]
+        Number(::prost::alloc::string::String),
+        #[prost(string, tag = "2")]
+        Text(::prost::alloc::string::String),
+        #[prost(bool, tag = "3")]
+        Flag(bool),
+    }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PartialSeries {
@@ -6071,7 +6138,7 @@ pub struct FleetPage {
     #[prost(message, optional, tag = "2")]
     pub next: ::core::option::Option<FleetPlace>,
     #[prost(message, optional, tag = "3")]
-    pub combined: ::core::option::Option<PartialResult>,
+    pub partial: ::core::option::Option<PartialResult>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FleetContainer {
@@ -6101,6 +6168,9 @@ pub struct FleetContainer {
     /// The result needs this container, whose permissions are at an SCL that does not respond.
     #[prost(bool, tag = "10")]
     pub is_undecided: bool,
+    /// If there are any, these are all rows of the container, and `page` is empty.
+    #[prost(message, repeated, tag = "11")]
+    pub totals: ::prost::alloc::vec::Vec<TotalsRow>,
 }
 /// As `name_index::NameTimes`.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -50,6 +50,15 @@ fn consumption_uses_the_readings_around_its_period() {
         let within_gap = "since=2026-01-10&until=2026-01-11&every=1d&columns=consumption";
         assert_eq!(results(format!("/readings?{within_gap}")).await, ["false 24 24 14239", "true 10 0 "]);
 
+        let gas_day = "since=2026-01-10T06:00&until=2026-01-11T06:00&every=1d&offset=6h&zone=Europe/Berlin";
+        for path in [&monthly, "/applications/monthly/readings"] {
+            let path = format!("{path}?{gas_day}&columns=consumption&format=excel&times=local");
+            let sheet = ok(&cluster, "GET", &path, "").await;
+            let rows: Vec<&str> = sheet.lines().collect();
+            assert!(rows.len() == 2 && rows[0].contains("time (Europe/Berlin),"), "{sheet}");
+            assert!(rows[1].starts_with("2026-01-10 06:00:00,") && rows[1].ends_with(",10,true"), "{sheet}");
+        }
+
         for (from, path, status, reason) in [
             ("hourly", format!("{monthly}?{days}"), 404, ""),
             ("/m2m", format!("/applications/monthly/containers/missing/readings?{days}"), 404, ""),

@@ -15,10 +15,12 @@ pub use crate::readings::origin::{set_origin, split_origin};
 pub use crate::readings::time::may_have_times;
 pub use crate::readings::usage::Usages;
 pub use crate::readings::{
-    batch::read_message,
+    batch::{read_message, stored_selection},
+    number::parse_number,
     shape::{LONG_NAMES, OWNTRACKS},
-    summary::{aligned_interval, interval_end, interval_parts},
-    totals::consumption_of,
-    zone::local_millis,
+    summary::{aligned_interval, interval_end, interval_parts, with_offset},
+    totals::{consumption_of, totals_of},
+    writer::{fleet::fleet_writer_in, prometheus::GROUPED_SERIES_MAX, writer_in},
+    zone::{local_millis, local_time_text},
 };
 pub use crate::text_encoding::{EncodedText, Evidence};

@@ -25,7 +25,7 @@ mod json;
 mod members;
 pub(crate) mod message;
 mod names;
-mod number;
+pub(crate) mod number;
 pub(crate) mod origin;
 mod place;
 mod query;
@@ -39,7 +39,7 @@ mod table;
 pub(crate) mod time;
 pub(crate) mod totals;
 pub(crate) mod usage;
-mod writer;
+pub(crate) mod writer;
 pub(crate) mod zone;
 
 pub use batch::{NewBatch, stored, stored_for_writer};

@@ -8,6 +8,7 @@ use crate::{
     print::{self, Output, Table},
     selector::Selector,
 };
+use banyan_codec::readings::TimeZone;
 use banyan_program::output::note;
 use clap::Args;
 use http::{Method, header};
@@ -37,7 +38,10 @@ pub struct Get {
     /// Add these columns to the aggregates, separated by commas: first, sum, consumption, increase
     #[arg(long, value_name = "LIST", requires = "every", conflicts_with = "newest")]
     columns: Option<String>,
-    /// Time zone for days, weeks and months, and for --since and --until [default: UTC]
+    /// Start the intervals this much later, such as 6h for gas days
+    #[arg(long, value_name = "SPAN", requires = "every")]
+    offset: Option<String>,
+    /// Time zone for days, weeks and months, for --since and --until, and for the times in a table [default: UTC]
     #[arg(long, value_name = "ZONE", allow_hyphen_values = true)]
     zone: Option<String>,
     /// Only readings with this name. Can be repeated
@@ -98,6 +102,7 @@ impl Get {
             ("since", self.since.clone()),
             ("until", self.until.clone()),
             ("every", self.every.clone()),
+            ("offset", self.offset.clone()),
             ("columns", self.columns.clone()),
             ("zone", self.zone.clone()),
             ("combine", self.combine.clone()),
@@ -127,6 +132,7 @@ impl Get {
             }
             Output::Table => {
                 let mut table = Table::default();
+                table.zone = self.zone.as_deref().and_then(TimeZone::parse);
                 while let Some(rows) = response.rows().await? {
                     count += rows.len() as u64;
                     print::write(table.page(&rows).as_bytes())?;

@@ -1,7 +1,11 @@
 //! Writes results to standard output, as tables or in machine-readable formats.
 
 use crate::{DataError, edge};
-use banyan_codec::readings::{csv_name, csv_text};
+use banyan_codec::{
+    internal::local_time_text,
+    readings::{TimeZone, csv_name, csv_text},
+};
+use banyan_model::Timestamp;
 use banyan_program::table;
 use clap::ValueEnum;
 use serde_json::value::RawValue;
@@ -215,6 +219,8 @@ pub(crate) fn indented(document: &[u8]) -> Vec<u8> {
 #[derive(Default)]
 pub(crate) struct Table {
     columns: Vec<&'static str>,
+    /// The zone in which the column `time` is shown, instead of UTC.
+    pub(crate) zone: Option<TimeZone>,
 }
 
 impl Table {
@@ -227,8 +233,11 @@ impl Table {
             lines.push(columns.iter().map(|column| column.to_uppercase()).collect());
             self.columns = columns;
         }
-        let cell =
-            |row: &Row, column: &str| row.get(column).map_or_else(String::new, |value| plain(&text(value)));
+        let cell = |row: &Row, column: &str| {
+            let text = row.get(column).map_or_else(String::new, |value| plain(&text(value)));
+            let local = |zone| Some(local_time_text(zone, Timestamp::parse(&text)?));
+            self.zone.filter(|_| column == "time").and_then(local).unwrap_or(text)
+        };
         lines.extend(rows.iter().map(|row| self.columns.iter().map(|column| cell(row, column)).collect()));
         table::columns(&lines)
     }
@@ -254,6 +263,14 @@ mod tests {
             table.page(&[summary]),
             "TIME   MIN  MAX  MEAN  LAST  COUNT\n12:00  1    2    1.5   2     2\n"
         );
+    }
+
+    #[test]
+    fn a_table_with_a_zone_shows_january_as_january() {
+        let mut table = Table { zone: TimeZone::parse("Europe/Berlin"), ..Table::default() };
+        let rows = ["2025-12-31T23:00:00Z", "2026-06-30T22:00:00.500Z"]
+            .map(|time| row(&format!(r#"{{"time":"{time}"}}"#)));
+        assert_eq!(table.page(&rows), "TIME\n2026-01-01T00:00:00+01:00\n2026-07-01T00:00:00.500+02:00\n");
     }
 
     #[test]

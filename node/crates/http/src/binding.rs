@@ -23,13 +23,14 @@ use crate::{
     memory,
     readings::{self, Document},
     relay::{self, Hop, Relay, RelayRequest, response_for_requester},
-    request::{claims::Claims, via},
+    request::{claims::Claims, selection::shown_zone, via},
     response::{self, ResponseContext},
     tap::RequestTap,
 };
 use banyan_codec::{
     Edition, Limits,
-    readings::{Column, Writer},
+    internal::writer_in,
+    readings::{Totalizer, Writer},
 };
 use banyan_model::{
     Entity, Method, Path, Refusal, RequestPrimitive, ResponsePrimitive, Scl, StatusCode, channel,
@@ -276,32 +277,28 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         peer: &Peer,
         context: &mut ResponseContext,
     ) -> HandlerOutcome {
+        let shown = |writer| writer_in(writer, shown_zone(head.uri.query().unwrap_or_default()));
         match readings {
             ReadingsPart::Selected { selection, format, columns }
                 if let Some(interval) = selection.every
-                    && columns.contains(&Column::Consumption) =>
+                    && totals::reads_around_period(&selection, &columns) =>
             {
-                let writer = Writer::for_totals(format, &columns);
+                let writer = shown(Writer::for_totals(format, &columns));
                 let selection = FleetSelection::summaries(selection, interval, columns);
-                let response = self.consumption(request, selection, writer, head, peer).await;
+                let response = self.counter_totals(request, selection, writer, head, peer).await;
                 response.map_or_else(|response| HandlerOutcome::Ours(response.into()), HandlerOutcome::Whole)
             }
-            ReadingsPart::Selected { selection, format, columns } => {
+            ReadingsPart::Selected { mut selection, format, columns } => {
                 let container = request.target.parent().unwrap_or_default();
-                let selected = match selection.every {
-                    Some(interval) if !columns.is_empty() => {
-                        let totals = self.totals(request, selection, interval, &columns).await;
-                        totals.map(|(lines, totalizer)| {
-                            (lines, Document::new(Writer::for_totals(format, &columns), Some(totalizer)))
-                        })
-                    }
-                    every => {
-                        let document = Document::new(Writer::new(format, every.is_some()), None);
-                        self.handler.readings(request, selection).await.map(|lines| (lines, document))
-                    }
+                let document = match selection.every.take_if(|_| !columns.is_empty()) {
+                    Some(interval) => Document::new(
+                        shown(Writer::for_totals(format, &columns)),
+                        Some(Totalizer::new(interval)),
+                    ),
+                    None => Document::new(shown(Writer::new(format, selection.every.is_some())), None),
                 };
-                match selected {
-                    Ok((mut lines, document)) => {
+                match self.handler.readings(request, selection).await {
+                    Ok(mut lines) => {
                         let reserve = |bytes| self.memory(context.tenant).reserve_output(bytes);
                         let Some(_share) =
                             readings::waiting_bytes(&lines).map_or(Some(Share::default()), reserve)

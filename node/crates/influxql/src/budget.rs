@@ -12,18 +12,23 @@ pub struct Budget {
     bytes: usize,
     reserved: usize,
     readings: usize,
-    reserve: Box<dyn FnMut(usize) -> bool + Send>,
+    reserve: Box<dyn FnMut(usize) -> bool + Send + Sync>,
 }
 
 impl Budget {
     /// `reserve` gets the total size in bytes whenever it grows, and returns false if the server cannot spare it.
-    pub fn new(reserve: impl FnMut(usize) -> bool + Send + 'static) -> Budget {
+    pub fn new(reserve: impl FnMut(usize) -> bool + Send + Sync + 'static) -> Budget {
         Budget { bytes: 0, reserved: RESERVATION_BYTES, readings: 0, reserve: Box::new(reserve) }
     }
 
     /// Returns the charged memory, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// Returns the number of counted readings.
+    pub(crate) fn readings(&self) -> usize {
+        self.readings
     }
 
     pub(crate) fn charge(&mut self, bytes: usize) -> Result<(), Error> {
@@ -48,7 +53,7 @@ impl Budget {
     }
 
     pub(crate) fn count_readings(&mut self, count: usize) -> Result<(), Error> {
-        self.readings += count;
+        self.readings = self.readings.saturating_add(count);
         if self.readings > READINGS_MAX {
             return Err(Error::invalid(format!(
                 "the query reads more than {READINGS_MAX} readings; select fewer containers or a shorter period"

@@ -2,10 +2,13 @@
 
 use crate::{Error, syntax::Filter};
 use banyan_model::{internal::matches_label, query::fleet::is_pattern};
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+};
 
 /// The container of a bucket whose name has only an application.
-const CONTAINER_DEFAULT: &str = "metrics";
+pub const CONTAINER_DEFAULT: &str = "metrics";
 /// The field of a reading without a name.
 const UNNAMED: &str = "value";
 const APPLICATION: &str = "application";
@@ -19,6 +22,7 @@ pub(crate) type Tags = BTreeMap<String, String>;
 /// The containers that the parameter `db` names.
 #[derive(Clone, Debug)]
 pub struct Database {
+    pub(crate) name: String,
     pattern: String,
     layout: Layout,
 }
@@ -34,9 +38,9 @@ enum Layout {
 /// Where the readings with one name and unit belong.
 pub(crate) struct Series<'a> {
     pub(crate) measurement: &'a str,
-    pub(crate) field: &'a str,
+    pub(crate) field: Cow<'a, str>,
     pub(crate) tags: Tags,
-    /// The measurement and the field with their dot, if they were stored that way.
+    /// The measurement and the field with their dot, if any dot may be the one between them.
     stem: Option<&'a str>,
 }
 
@@ -53,17 +57,22 @@ impl Database {
             ));
         }
         if !is_bucket {
-            return Ok(Database { pattern: name.to_owned(), layout: Layout::Containers });
+            return Ok(Database {
+                name: name.to_owned(),
+                pattern: name.to_owned(),
+                layout: Layout::Containers,
+            });
         }
         let (parent, last) = name.rsplit_once('/').unwrap_or((name, CONTAINER_DEFAULT));
         let tag =
             last.strip_prefix('{').and_then(|rest| rest.strip_suffix('}')).filter(|tag| !tag.is_empty());
         let pattern = format!("{parent}/{}", if tag.is_some() { "+" } else { last });
-        Ok(Database { pattern, layout: Layout::Bucket { container_tag: tag.map(str::to_owned) } })
+        let layout = Layout::Bucket { container_tag: tag.map(str::to_owned) };
+        Ok(Database { name: name.to_owned(), pattern, layout })
     }
 
     pub(crate) fn everything() -> Database {
-        Database { pattern: "#".to_owned(), layout: Layout::Containers }
+        Database { name: "#".to_owned(), pattern: "#".to_owned(), layout: Layout::Containers }
     }
 
     /// Returns the name of the bucket whose container has this label.
@@ -143,7 +152,7 @@ impl Database {
         unit: Option<&str>,
     ) -> Series<'a> {
         let name = name.unwrap_or(UNNAMED);
-        let mut series = Series { measurement: container, field: name, tags: Tags::new(), stem: None };
+        let mut series = Series { measurement: container, field: name.into(), tags: Tags::new(), stem: None };
         let own_tag = match &self.layout {
             Layout::Containers => {
                 container.split_once('/').filter(|(first, _)| !first.is_empty()).map(|(first, path)| {
@@ -159,8 +168,14 @@ impl Database {
                     .unwrap_or((name, Tags::new()));
                 let default =
                     if container_tag.is_some() { parent.rsplit('/').next().unwrap_or(parent) } else { last };
-                (series.measurement, series.field) = stem.rsplit_once('.').unwrap_or((default, stem));
-                (series.tags, series.stem) = (tags, Some(stem));
+                // Release 0.4.0 took the braces of a tag literally.
+                if container_tag.is_some() && !last.starts_with('{') {
+                    (series.measurement, series.field) = split_escaped(stem, default);
+                } else {
+                    let (measurement, field) = stem.rsplit_once('.').unwrap_or((default, stem));
+                    (series.measurement, series.field, series.stem) = (measurement, field.into(), Some(stem));
+                }
+                series.tags = tags;
                 container_tag.as_deref().map(|tag| (tag, last))
             }
         };
@@ -183,7 +198,7 @@ impl Series<'_> {
         let Some((dot, _)) = stem.rmatch_indices('.').find(|(dot, _)| is_named(&stem[..*dot])) else {
             return false;
         };
-        (self.measurement, self.field) = (&stem[..dot], &stem[dot + 1..]);
+        (self.measurement, self.field) = (&stem[..dot], stem[dot + 1..].into());
         true
     }
 }
@@ -193,6 +208,19 @@ pub(crate) fn tag_bytes(tags: &Tags) -> usize {
     // The smallest node of a map has room for eleven entries.
     (2 * tags.len()).max(11) * size_of::<[String; 2]>()
         + tags.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>()
+}
+
+/// Splits a name at its last dot that is not escaped, into the measurement and the field without its escapes.
+fn split_escaped<'a>(stem: &'a str, default: &'a str) -> (&'a str, Cow<'a, str>) {
+    let is_escaped =
+        |dot: usize| stem[..dot].bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1;
+    let dot = stem.rmatch_indices('.').map(|(dot, _)| dot).find(|dot| !is_escaped(*dot));
+    let (measurement, field) = dot.map_or((default, stem), |dot| (&stem[..dot], &stem[dot + 1..]));
+    if !field.contains('\\') {
+        return (measurement, field.into());
+    }
+    let parts: Vec<String> = field.split("\\\\").map(|part| part.replace("\\.", ".")).collect();
+    (measurement, parts.join("\\").into())
 }
 
 /// Parses `key=value,key=value`, with the escapes that a write adds.

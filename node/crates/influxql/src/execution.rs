@@ -1,6 +1,11 @@
 //! Runs one statement on the rows of fleet queries.
 
-use crate::{Budget, Database, Error, Response, Statement, select::Selection, show::Listing, syntax::Kind};
+use crate::{
+    Budget, Database, Error, Response, Statement, StatementSource,
+    select::{Selection, partial::PartialResult},
+    show::Listing,
+    syntax::Kind,
+};
 use banyan_codec::readings::{FleetRows, Interval};
 use banyan_model::Timestamp;
 
@@ -17,6 +22,8 @@ pub struct Scan {
     pub until: Option<Timestamp>,
     /// The rows.
     pub kind: ScanKind,
+    /// If set, the nodes may aggregate the rows with a [`PartialExecution`](crate::PartialExecution).
+    pub statement: Option<StatementSource>,
 }
 
 /// The rows of a [`Scan`].
@@ -35,6 +42,7 @@ pub struct Execution {
     database: Database,
     state: State,
     has_rows: bool,
+    source: StatementSource,
 }
 
 enum State {
@@ -57,7 +65,9 @@ impl Execution {
             State::Show(listing) if listing.lists_databases() => Database::everything(),
             _ => database.ok_or_else(|| Error::invalid("database name required"))?,
         };
-        Ok(Execution { database, state, has_rows: false })
+        let source =
+            StatementSource { text: statement.text, database: database.name.clone(), now: statement.now };
+        Ok(Execution { database, state, has_rows: false, source })
     }
 
     /// Returns the database that the statement reads.
@@ -68,7 +78,11 @@ impl Execution {
     /// Returns the fleet queries whose rows [`Execution::add`] needs.
     pub fn scans(&self) -> Vec<Scan> {
         match &self.state {
-            State::Select(selection) => selection.scans(&self.database),
+            State::Select(selection) => {
+                let statement = selection.has_aggregates().then_some(&self.source);
+                let scans = selection.scans(&self.database).into_iter();
+                scans.map(|scan| Scan { statement: statement.cloned(), ..scan }).collect()
+            }
             State::Show(listing) => listing.scans(&self.database),
         }
     }
@@ -83,6 +97,11 @@ impl Execution {
     /// # Errors
     /// A limit is exceeded.
     pub fn add(&mut self, rows: &FleetRows, budget: &mut Budget) -> Result<(), Error> {
+        if let (State::Select(selection), FleetRows::Aggregated(bytes)) = (&mut self.state, rows) {
+            let result = PartialResult::from_bytes(bytes)?;
+            self.has_rows |= result.has_rows;
+            return selection.add_partial(result, budget);
+        }
         budget.count_readings(rows.count())?;
         let database = &self.database;
         let (FleetRows::Readings { container, .. } | FleetRows::Totals { container, .. }) = rows else {
@@ -104,6 +123,10 @@ impl Execution {
             }
             _ => Ok(()),
         }
+    }
+
+    pub(crate) fn selection(&mut self) -> Option<&mut Selection> {
+        if let State::Select(selection) = &mut self.state { Some(selection) } else { None }
     }
 
     /// Adds the result to a response. Afterwards, only the response is charged to the budget.

@@ -1,13 +1,14 @@
 //! The InfluxQL that Grafana's query builder sends, without I/O (docs/decisions/0139). This crate is internal.
 //!
 //! [`parse`] returns the statements of a query. An [`Execution`] names the fleet queries that a statement needs, takes their
-//! rows, and writes its result into a [`Response`].
+//! rows, and writes its result into a [`Response`]. On a node, a [`PartialExecution`] aggregates containers for it.
 
 mod budget;
 mod condition;
 mod database;
 mod execution;
 mod parser;
+mod partial;
 mod response;
 mod select;
 mod show;
@@ -15,9 +16,10 @@ mod syntax;
 mod value;
 
 pub use budget::Budget;
-pub use database::Database;
+pub use database::{CONTAINER_DEFAULT, Database};
 pub use execution::{Execution, Scan, ScanKind};
 pub use parser::parse;
+pub use partial::{PartialExecution, StatementSource};
 pub use response::{Epoch, Response};
 pub use syntax::Statement;
 

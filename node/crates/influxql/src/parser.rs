@@ -42,7 +42,10 @@ pub fn parse(query: &str, now: Timestamp) -> Result<Vec<Statement>, Error> {
         if statements.len() == STATEMENTS_MAX {
             return Err(Error::invalid(format!("the query has more than {STATEMENTS_MAX} statements")));
         }
-        statements.push(parser.statement()?);
+        let start = parser.scanner.rest();
+        let (kind, database) = parser.statement()?;
+        let text = start[..start.len() - parser.scanner.rest().len()].to_owned();
+        statements.push(Statement { kind, database, text, now });
         if !parser.scanner.is_at_end() && !parser.scanner.is_at(";") {
             return Err(parser.scanner.unexpected("; or the end"));
         }
@@ -54,9 +57,10 @@ fn too_deep() -> Error {
 }
 
 impl Parser<'_> {
-    fn statement(&mut self) -> Result<Statement, Error> {
+    /// Returns a statement, and the database that it names.
+    fn statement(&mut self) -> Result<(Kind, Option<String>), Error> {
         if self.scanner.eat_words("SELECT") {
-            Ok(Statement { kind: Kind::Select(self.select()?.into()), database: None })
+            Ok((Kind::Select(self.select()?.into()), None))
         } else if self.scanner.eat_words("SHOW") {
             self.show()
         } else if self.scanner.eat_words("CREATE DATABASE") {
@@ -64,7 +68,7 @@ impl Parser<'_> {
             if self.scanner.eat_words("WITH") {
                 return Err(Error::unsupported("a retention policy in CREATE DATABASE"));
             }
-            Ok(Statement { kind: Kind::CreateDatabase, database })
+            Ok((Kind::CreateDatabase, database))
         } else {
             Err(self
                 .scanner
@@ -172,7 +176,7 @@ impl Parser<'_> {
         zone.ok_or_else(|| Error::invalid("unknown time zone; expected a name such as 'Europe/Berlin'"))
     }
 
-    fn show(&mut self) -> Result<Statement, Error> {
+    fn show(&mut self) -> Result<(Kind, Option<String>), Error> {
         let subjects = [
             ("DATABASES", Subject::Databases),
             ("RETENTION POLICIES", Subject::RetentionPolicies),
@@ -201,7 +205,7 @@ impl Parser<'_> {
         let (condition, bounds) = self.condition()?;
         (filter.condition, filter.period) = (condition, self.period(bounds, TimeZone::UTC)?);
         let rows = self.page("LIMIT", "OFFSET")?;
-        Ok(Statement { kind: Kind::Show(Show { subject, filter, rows }.into()), database })
+        Ok((Kind::Show(Show { subject, filter, rows }.into()), database))
     }
 
     fn tag_values(&mut self) -> Result<Subject, Error> {

@@ -1,10 +1,11 @@
 //! Evaluates a `SELECT`.
 //!
 //! `plan` splits its columns into inputs, `points` joins readings into points, `groups` collects these for each series of the
-//! result, and `result` fills, transforms and writes the series.
+//! result, and `result` fills, transforms and writes the series. `partial` carries the groups from a node to an edge.
 
 mod aggregate;
 mod groups;
+pub(crate) mod partial;
 mod plan;
 mod points;
 mod result;
@@ -96,6 +97,10 @@ impl Selection {
         Ok(Selection { query, fields, untyped, points: Points::default(), groups: Groups::default() })
     }
 
+    pub(crate) fn has_aggregates(&self) -> bool {
+        self.query.plan.has_aggregates()
+    }
+
     pub(crate) fn scans(&self, database: &Database) -> Vec<Scan> {
         let Query { select, plan, periods, interval, .. } = &self.query;
         let period = select.filter.period;
@@ -110,7 +115,7 @@ impl Selection {
         let names = if plan.has_wildcard { Vec::new() } else { database.names(&fields) };
         let kind =
             if self.query.has_consumption() { ScanKind::Consumption(*interval) } else { ScanKind::Readings };
-        let scan = |pattern| Scan { pattern, names: names.clone(), since, until, kind };
+        let scan = |pattern| Scan { pattern, names: names.clone(), since, until, kind, statement: None };
         database.patterns(&select.filter).into_iter().map(scan).collect()
     }
 }

@@ -41,7 +41,14 @@ impl Listing {
             return Vec::new();
         }
         let (since, until) = (self.show.filter.period.since(), self.show.filter.period.until());
-        let scan = |pattern| Scan { pattern, names: Vec::new(), since, until, kind: ScanKind::Newest };
+        let scan = |pattern| Scan {
+            pattern,
+            names: Vec::new(),
+            since,
+            until,
+            kind: ScanKind::Newest,
+            statement: None,
+        };
         database.patterns(&self.show.filter).into_iter().map(scan).collect()
     }
 
@@ -79,7 +86,7 @@ impl Listing {
                 Subject::Databases => insert("databases", &[Database::name_of(container)])?,
                 Subject::RetentionPolicies => {}
                 Subject::Measurements => insert("measurements", &[series.measurement])?,
-                Subject::FieldKeys => insert(series.measurement, &[series.field, type_name(value)])?,
+                Subject::FieldKeys => insert(series.measurement, &[&series.field, type_name(value)])?,
                 Subject::TagKeys => {
                     series.tags.keys().try_for_each(|key| insert(series.measurement, &[key]))?
                 }

@@ -12,6 +12,9 @@ pub struct Statement {
     pub(crate) kind: Kind,
     /// The database in an `ON` clause, or the one to create.
     pub(crate) database: Option<String>,
+    /// The arguments with which [`parse`](crate::parse) returns only this statement.
+    pub(crate) text: String,
+    pub(crate) now: Timestamp,
 }
 
 #[derive(Debug)]

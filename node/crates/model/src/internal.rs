@@ -1,5 +1,6 @@
 //! Items for the other crates of this workspace. The compatibility promise does not cover them.
 
+pub use crate::access::readers::{ReaderId, Readers};
 pub use crate::access::remote::qualify_holders;
 pub use crate::apply::redate::{is_being_redated, needs_redating, redate, start_request};
 pub use crate::outbox_body::{load as load_body, payload_size, shared_size as shared_body_size};
@@ -50,9 +51,24 @@ pub fn operation_target(operation: &crate::Operation) -> Option<&crate::Path> {
     crate::command::operation_target(operation)
 }
 
+/// Returns true if the steps of a scope visit the containers of all subtrees.
+pub fn visits_everything(scope: &crate::query::fleet::Scope) -> bool {
+    scope.visits_everything()
+}
+
 /// Returns the key of a container's index of names.
 pub fn name_index_key(container: &crate::Path) -> crate::key::Key {
     crate::key::Key::name_index(container)
+}
+
+/// Returns the resource or collection that has this key; `None` for any other key.
+pub fn resource_path(key: &[u8]) -> Option<crate::Path> {
+    crate::key::Key::resource_path(key)
+}
+
+/// Returns true for the keys that [`resource_path`] decodes.
+pub fn is_resource_key(key: &[u8]) -> bool {
+    crate::key::Key::is_resource(key)
 }
 
 /// Returns the container whose state has this key; `None` for any other key.

@@ -5,8 +5,8 @@
 //! are dropped, and the current pass over the instances stops before them. The next pass fetches the instances again
 //! and starts there.
 
-use banyan_codec::internal::Footprint;
-use banyan_codec::readings::{Deletion, Reading, Samples, stored_for_writer};
+use banyan_codec::internal::{Footprint, stored_selection};
+use banyan_codec::readings::{Deletion, Reading, Samples};
 use banyan_http::handler::Selection;
 use banyan_model::{
     Timestamp,
@@ -19,7 +19,7 @@ pub(crate) struct Merge {
     order: ReadingsOrder,
     since: Option<Timestamp>,
     until: Option<Timestamp>,
-    names: Vec<String>,
+    names: Arc<[String]>,
     held: BTreeMap<SortKey, Group>,
     /// The last instance, which is parsed once the start of the next one shows whether it overlaps any other.
     pending: Option<MeasuredInstance>,
@@ -84,7 +84,7 @@ impl Merge {
             order,
             since: selection.since,
             until: selection.until,
-            names: selection.names.clone(),
+            names: selection.names.as_slice().into(),
             held: BTreeMap::new(),
             pending: None,
             ready: Vec::new(),
@@ -123,7 +123,7 @@ impl Merge {
         if !self.held.is_empty() || !self.deletions.is_empty() {
             self.release(Some(start));
         }
-        let MeasuredInstance { creation_time, span, content, .. } = &instance;
+        let MeasuredInstance { span, content, .. } = &instance;
         let is_alone = self.held.is_empty()
             && self.deletions.is_empty()
             && self.start.is_none()
@@ -140,7 +140,7 @@ impl Merge {
             samples.retain(self.since, self.until, |name| self.selects_name(name));
             return self.ready.push(Run::Samples(samples));
         }
-        let mut readings = stored_for_writer(media_type, &content.bytes, *creation_time, *span);
+        let mut readings = stored_selection(&instance, &self.names);
         let is_in_period = self.since.is_none_or(|since| instance.first() >= since)
             && self.until.is_none_or(|until| instance.last() < until);
         if !is_in_period || !self.names.is_empty() {
@@ -165,13 +165,11 @@ impl Merge {
         if self.is_after_pass(instance.first()) && self.is_after_pass(instance.last()) {
             return;
         }
-        let MeasuredInstance { sequence, creation_time, span, content, .. } = instance;
+        let MeasuredInstance { sequence, span, content, .. } = instance;
         if let Some(deletion) = Deletion::stored(content.content_type.as_deref(), &content.bytes, *span) {
             return self.deletions.push((*sequence, deletion));
         }
-        for reading in
-            stored_for_writer(content.content_type.as_deref(), &content.bytes, *creation_time, *span)
-        {
+        for reading in stored_selection(instance, &self.names) {
             let place = (self.rank(reading.time), reading.name.clone());
             if !self.is_in_pass(&place) || !self.selects(&reading) {
                 continue;

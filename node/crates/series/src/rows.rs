@@ -5,8 +5,8 @@ use crate::{
     counters::Counters,
     merge::Run,
     newest::Newest,
-    partial,
     series::{Bases, Series},
+    wire,
 };
 use banyan_codec::internal::{Consumption, FleetTotals, Footprint};
 use banyan_codec::readings::{
@@ -42,7 +42,7 @@ pub struct Rows {
 enum Aggregate {
     None,
     Newest(Newest),
-    Gauges { newest: Newest, count: usize },
+    Gauges(Newest),
     Totals(Totalizer),
     Combined(FleetTotals),
     Arrived(Range<Timestamp>),
@@ -78,9 +78,7 @@ impl Rows {
         let aggregate = match rows {
             RowSelection::All | RowSelection::Live(_) => Aggregate::None,
             RowSelection::Newest { count, .. } => Aggregate::Newest(Newest::new(count, None)),
-            RowSelection::Gauges { extremes_ms, .. } => {
-                Aggregate::Gauges { newest: Newest::new(1, extremes_ms), count: 0 }
-            }
+            RowSelection::Gauges { extremes_ms, .. } => Aggregate::Gauges(Newest::new(1, extremes_ms)),
             RowSelection::Summaries { interval, .. } => Aggregate::Totals(Totalizer::new(interval)),
             RowSelection::Combined { interval, combination, .. } => {
                 Aggregate::Combined(FleetTotals::new(combination, interval))
@@ -104,12 +102,24 @@ impl Rows {
     }
 
     /// Starts the next container.
-    pub fn open(
-        &mut self,
-        Container { path, page, since, preceding, has_gap, is_disjoint, name_times, lost, removed }: Container,
-    ) {
+    pub fn open(&mut self, container: Container) {
+        let Container {
+            path,
+            page,
+            since,
+            preceding,
+            has_gap,
+            is_disjoint,
+            name_times,
+            lost,
+            removed,
+            totals,
+        } = container;
         let label = fleet::label(&self.scl, &path);
-        let unread = if let Aggregate::Arrived(window) = &self.aggregate {
+        let unread = if !totals.is_empty() {
+            let bytes = totals.footprint();
+            Unread::Totals(totals.into_iter(), bytes)
+        } else if let Aggregate::Arrived(window) = &self.aggregate {
             let end = page.instances.first().map_or(window.end, |first| first.creation_time);
             let gap = |period| FleetRows::Gap { container: label.clone(), period };
             let removed = removed.map(|time| FleetRows::Removed { container: label.clone(), time });
@@ -128,7 +138,7 @@ impl Rows {
                 };
                 Series::new(&self.source, &path, selection, page)
             };
-            let is_reverse = matches!(self.aggregate, Aggregate::Newest(_) | Aggregate::Gauges { .. });
+            let is_reverse = matches!(self.aggregate, Aggregate::Newest(_) | Aggregate::Gauges(_));
             let preceding = preceding.map(|page| series(None, since, true, page));
             let until = self.selection.until;
             let mut series = series(since, until.filter(|_| self.consumption.is_none()), is_reverse, page);
@@ -163,11 +173,19 @@ impl Rows {
             }
             Unread::Measured(measured) => {
                 let (series, bases) = &mut **measured;
-                let runs = series.next().await?;
-                let bases = match bases {
-                    Some(bases) => bases.of(&runs).await?,
-                    None => Vec::new(),
+                let runs = match bases.as_mut().and_then(|bases| bases.waiting.take()) {
+                    Some(runs) => runs,
+                    None => series.next().await?,
                 };
+                // The search may be long, so the caller gets a turn after each page.
+                if let Some(bases) = bases
+                    && !bases.search(&runs).await?
+                {
+                    bases.waiting = Some(runs);
+                    self.open = Some((container, unread));
+                    return Ok(0);
+                }
+                let bases = bases.as_mut().map(|bases| bases.of(&runs)).unwrap_or_default();
                 let added = self.aggregate.add(container.clone(), bases, runs, series, &self.selection.names);
                 self.aggregate.check_size()?;
                 added
@@ -201,25 +219,37 @@ impl Rows {
         Ok(count)
     }
 
-    /// Adds the containers that a node has combined. No container may be open.
+    /// Adds the containers that a node has combined or aggregated. No container may be open.
     ///
     /// # Errors
     /// The result is malformed, or the query has too many rows.
-    pub fn add_partial(&mut self, result: v1::PartialResult) -> Result<(), Refusal> {
+    pub fn add_partial(
+        &mut self,
+        result: v1::PartialResult,
+        part: &mut Vec<FleetRows>,
+    ) -> Result<(), Refusal> {
+        if let Some(aggregates) = result.statement {
+            part.push(FleetRows::Aggregated(aggregates.into()));
+            return Ok(());
+        }
         let malformed =
             || Refusal::new(StatusCode::InternalServerError, "a node has sent a malformed partial result");
         let Aggregate::Combined(totals) = &mut self.aggregate else { return Err(malformed()) };
         for series in result.series {
-            totals.add(partial::decode(series).ok_or_else(malformed)?);
+            totals.add(wire::decode_series(series).ok_or_else(malformed)?);
         }
         self.aggregate.check_size()
     }
 
     /// Abandons the current container, and removes the combined rows so far.
-    pub(crate) fn take_totals(&mut self) -> Option<FleetTotals> {
+    pub(crate) fn reset(&mut self) -> Option<FleetTotals> {
         self.open = None;
-        let Aggregate::Combined(totals) = &mut self.aggregate else { return None };
-        Some(totals.take())
+        match &mut self.aggregate {
+            Aggregate::Combined(totals) => return Some(totals.take()),
+            Aggregate::Totals(totalizer) => drop(totalizer.end_container()),
+            _ => {}
+        }
+        None
     }
 
     /// Returns the next `count` rows that depend on all containers, and `None` after the last one.
@@ -235,7 +265,7 @@ impl Footprint for Rows {
     fn footprint(&self) -> usize {
         let aggregate = match &self.aggregate {
             Aggregate::None | Aggregate::Arrived(_) => 0,
-            Aggregate::Newest(newest) | Aggregate::Gauges { newest, .. } => newest.footprint(),
+            Aggregate::Newest(newest) | Aggregate::Gauges(newest) => newest.footprint(),
             Aggregate::Totals(totalizer) => totalizer.footprint(),
             Aggregate::Combined(totals) => totals.footprint(),
         };
@@ -267,18 +297,17 @@ impl Aggregate {
             Aggregate::None | Aggregate::Arrived(_) => {
                 (Some(FleetRows::Readings { container, readings: Run::concat(runs) }), is_last)
             }
-            Aggregate::Newest(newest) | Aggregate::Gauges { newest, .. } => {
+            Aggregate::Newest(newest) | Aggregate::Gauges(newest) => {
                 Run::concat(runs).into_iter().for_each(|reading| newest.add(reading));
                 series.skip_to_missing(newest, names);
                 if !series.is_complete() {
                     return (None, false);
                 }
                 let gauges: Vec<_> = newest.take().collect();
-                let Aggregate::Gauges { count, .. } = self else {
+                if let Aggregate::Newest(_) = self {
                     let readings = gauges.into_iter().map(|(reading, _)| reading).collect();
                     return (Some(FleetRows::Readings { container, readings }), true);
-                };
-                *count += gauges.len();
+                }
                 (Some(FleetRows::Gauges { container, gauges }), true)
             }
             Aggregate::Totals(_) | Aggregate::Combined(_) => {
@@ -319,7 +348,7 @@ impl Aggregate {
     fn check_size(&self) -> Result<(), Refusal> {
         let (count, remedy) = match self {
             Aggregate::Newest(newest) => (newest.len(), "select names, or fewer readings of each"),
-            Aggregate::Gauges { newest, count } => (newest.len() + count, "select names or containers"),
+            Aggregate::Gauges(newest) => (newest.len(), "select names"),
             Aggregate::Combined(totals) => (totals.row_count(), FEWER_INTERVALS),
             _ => return Ok(()),
         };

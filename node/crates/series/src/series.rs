@@ -11,9 +11,6 @@ use banyan_model::{
 };
 use std::{collections::HashMap, mem, sync::Arc};
 
-/// Number of readings before a period among which the base of each increase is searched.
-const PRECEDING_MAX: usize = 10_000;
-
 pub(crate) struct Series {
     source: Arc<dyn PageSource>,
     container: Path,
@@ -29,9 +26,10 @@ pub(crate) struct Series {
 pub(crate) struct Bases {
     /// The readings before the period, newest first.
     preceding: Series,
-    examined: usize,
     /// For each name and unit, the newest preceding reading; `None` once the period has had a reading.
     found: HashMap<Quantity, Option<Reading>>,
+    /// The readings of the period that wait for the search.
+    pub(crate) waiting: Option<Vec<Run>>,
 }
 
 type Quantity = (Option<Arc<str>>, Option<Arc<str>>);
@@ -94,27 +92,29 @@ impl Footprint for Bases {
 
 impl Bases {
     pub(crate) fn new(preceding: Series) -> Bases {
-        Bases { preceding, examined: 0, found: HashMap::new() }
+        Bases { preceding, found: HashMap::new(), waiting: None }
     }
 
-    /// Returns the preceding readings of the quantities that occur for the first time.
-    pub(crate) async fn of(&mut self, runs: &[Run]) -> Result<Vec<Reading>, ResponsePrimitive> {
+    /// Reads one earlier page, unless the bases of these readings are known. Returns true if they were.
+    pub(crate) async fn search(&mut self, runs: &[Run]) -> Result<bool, ResponsePrimitive> {
+        if self.preceding.is_complete()
+            || runs.iter().flat_map(numeric_quantities).all(|quantity| self.found.contains_key(&quantity))
+        {
+            return Ok(true);
+        }
+        for reading in Run::concat(self.preceding.next().await?).into_iter().filter(is_number) {
+            self.found.entry((reading.name.clone(), reading.unit.clone())).or_insert(Some(reading));
+        }
+        Ok(false)
+    }
+
+    /// Returns the preceding readings of the quantities that occur for the first time, after [`Bases::search`] has ended.
+    pub(crate) fn of(&mut self, runs: &[Run]) -> Vec<Reading> {
         let mut bases = Vec::new();
-        for quantity in runs.iter().flat_map(numeric_quantities).collect::<Vec<_>>() {
-            while !self.found.contains_key(&quantity)
-                && self.examined < PRECEDING_MAX
-                && !self.preceding.is_complete()
-            {
-                let older = Run::concat(self.preceding.next().await?);
-                let allowed = PRECEDING_MAX - self.examined;
-                self.examined += older.len();
-                for reading in older.into_iter().take(allowed).filter(is_number) {
-                    self.found.entry((reading.name.clone(), reading.unit.clone())).or_insert(Some(reading));
-                }
-            }
+        for quantity in runs.iter().flat_map(numeric_quantities) {
             bases.extend(self.found.insert(quantity, None).flatten());
         }
-        Ok(bases)
+        bases
     }
 }
 

@@ -1,5 +1,7 @@
 //! Where the instances of a query come from.
 
+use crate::wire;
+use banyan_codec::readings::Totals;
 use banyan_model::{
     Path, ResponsePrimitive, Timestamp,
     name_index::NameTimes,
@@ -40,6 +42,8 @@ pub struct Container {
     pub lost: Option<Range<Timestamp>>,
     /// The time within an arrival window at which a container at this path was deleted.
     pub removed: Option<Timestamp>,
+    /// All rows of the container, if a node has summarized it.
+    pub totals: Vec<Totals>,
 }
 
 impl TryFrom<v1::FleetContainer> for Container {
@@ -56,6 +60,8 @@ impl TryFrom<v1::FleetContainer> for Container {
             name_times: container.name_times.map(Into::into),
             lost: container.lost.map(|period| Timestamp(period.since_ms)..Timestamp(period.until_ms)),
             removed: container.removed_ms.map(Timestamp),
+            totals: wire::decode_totals(container.totals)
+                .ok_or(ConversionError::Missing("a valid summary"))?,
         })
     }
 }
@@ -75,6 +81,7 @@ impl From<Container> for v1::FleetContainer {
                 .map(|lost| v1::ArrivalWindow { since_ms: lost.start.0, until_ms: lost.end.0 }),
             removed_ms: container.removed.map(|removed| removed.0),
             is_undecided: false,
+            totals: container.totals.iter().map(wire::encode_totals).collect(),
         }
     }
 }

@@ -7,8 +7,8 @@ use banyan_proto::v1::{self, answer::What, internal::Kind, submission};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Timeout of one attempt to get a page that a node combines, which it works on for less than two seconds.
-const COMBINING_TIMEOUT: Duration = Duration::from_secs(3);
+/// Timeout of one attempt to get a page that a node evaluates, which it works on for less than two seconds.
+const EVALUATION_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Client {
     /// Returns the page at the query's position, from the shard that owns that position.
@@ -21,7 +21,8 @@ impl Client {
         deadline: Instant,
     ) -> Result<v1::FleetPage, RequestError> {
         let target = RequestTarget::Slot(Slot(query.from.as_ref().map_or(0, |from| from.slot)));
-        let timeout = if query.combining.is_some() { COMBINING_TIMEOUT } else { ATTEMPT_TIMEOUT };
+        let is_evaluated = query.summarizing.is_some() || query.statement.is_some();
+        let timeout = if is_evaluated { EVALUATION_TIMEOUT } else { ATTEMPT_TIMEOUT };
         let what = submission::What::Internal(v1::Internal { kind: Some(Kind::Fleet(Box::new(query))) });
         match self.ask_as(target, (what, None), 0, RequestIdSource::None, deadline, timeout).await? {
             What::Fleet(page) => Ok(*page),

@@ -8,7 +8,11 @@ use super::{
     shape::{self, Shape},
     sparkplug,
 };
-use banyan_model::{Refusal, Timestamp, readings::MeasuredSpan};
+use banyan_model::{
+    Refusal, Timestamp,
+    readings::{MeasuredInstance, MeasuredSpan},
+};
+use std::sync::Arc;
 
 /// A batch that has arrived and will be stored.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -106,6 +110,14 @@ pub fn stored_for_writer(
         created,
         span,
     )
+}
+
+/// Like [`stored_for_writer`], but may leave out readings that have none of these names. No names stand for all names.
+pub fn stored_selection(instance: &MeasuredInstance, names: &Arc<[String]>) -> Vec<Reading> {
+    let MeasuredInstance { creation_time, span, content, .. } = instance;
+    let selected_names = (!names.is_empty()).then(|| Arc::clone(names));
+    let builder = Builder { marks_binary: true, selected_names, ..Builder::new(*creation_time, None) };
+    read_stored(builder, content.content_type.as_deref(), &content.bytes, *creation_time, *span)
 }
 
 fn read_stored(

@@ -64,6 +64,11 @@ pub(super) struct Builder {
     pub(super) time_rules: TimeRules,
     /// True if [`TimeRules::Released`] would give other readings.
     pub(super) needs_time_rules: bool,
+    /// If set, readings of stored content with other names may be skipped.
+    pub(super) selected_names: Option<Arc<[String]>>,
+    /// The time of the last added reading, and the number of skipped ones.
+    pub(super) last_time: Option<MeasurementTime>,
+    pub(super) skipped: usize,
 }
 
 /// Reason to stop parsing.
@@ -82,6 +87,13 @@ impl From<Refusal> for StopReason {
 /// Describes how far ahead of the server clock a reading may be.
 pub(super) fn ahead_limit(ahead_ms: i64) -> String {
     if ahead_ms == AHEAD_MAX { "a day".to_owned() } else { format!("{} hours", ahead_ms / 3_600_000) }
+}
+
+fn joined(parts: [&str; 2]) -> Cow<'_, str> {
+    match parts {
+        [text, ""] | ["", text] => text.into(),
+        parts => parts.concat().into(),
+    }
 }
 
 fn span_of(times: impl Iterator<Item = Timestamp> + Clone) -> Option<MeasuredSpan> {
@@ -106,6 +118,9 @@ impl Builder {
             row_name_max: NAME_MAX,
             time_rules: TimeRules::Released,
             needs_time_rules: false,
+            selected_names: None,
+            last_time: None,
+            skipped: 0,
         }
     }
 
@@ -140,12 +155,28 @@ impl Builder {
     }
 
     pub(super) fn len(&self) -> usize {
-        self.dated.len() + self.undated.len()
+        self.dated.len() + self.undated.len() + self.skipped
     }
 
     pub(super) fn clear(&mut self) {
         self.dated.clear();
         self.undated.clear();
+        (self.last_time, self.skipped) = (None, 0);
+    }
+
+    /// Counts a reading instead of adding it, and returns true, if its name is not selected and it cannot affect the others.
+    /// It could by being invalid, or by having a new time, from which relative times may count.
+    pub(super) fn skip(&mut self, time: MeasurementTime, parts: [&str; 2]) -> bool {
+        let Some(selected) = &self.selected_names else { return false };
+        let is_skipped = self.last_time == Some(time)
+            && self.len() < READINGS_MAX
+            && parts[0].len() + parts[1].len() <= NAME_MAX
+            && {
+                let name = joined(parts);
+                !selected.iter().any(|own| own == name.trim())
+            };
+        self.skipped += usize::from(is_skipped);
+        is_skipped
     }
 
     /// Interns a name or unit, which may be given in two parts. Returns `None` if it is empty.
@@ -168,10 +199,7 @@ impl Builder {
         if parts[0].len() + parts[1].len() > length_max {
             return Err(place.reject(format_args!("name or unit is longer than {length_max} bytes")));
         }
-        let joined: Cow<'_, str> = match parts {
-            [text, ""] | ["", text] => text.into(),
-            parts => parts.concat().into(),
-        };
+        let joined = joined(parts);
         let text = joined.trim();
         if text.is_empty() {
             return Ok(None);
@@ -197,6 +225,7 @@ impl Builder {
             let refusal = place.reject(format_args!("more than {READINGS_MAX} readings in one batch"));
             return Err(Refusal { status: StatusCode::PayloadTooLarge, ..refusal });
         }
+        self.last_time = Some(time);
         let is_local = matches!(time, MeasurementTime::Local(_));
         if self.len() == 0 {
             self.is_local = is_local;

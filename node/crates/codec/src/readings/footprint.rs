@@ -46,6 +46,7 @@ impl Footprint for FleetRows {
                 let each = size_of::<[Number; 2]>() + container.len();
                 gauges.iter().map(|(reading, _)| reading.footprint() + each).sum()
             }
+            FleetRows::Aggregated(bytes) => bytes.len(),
             _ => 0,
         };
         size_of::<FleetRows>() + rows

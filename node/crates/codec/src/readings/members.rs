@@ -257,6 +257,9 @@ impl<'b> Members<'b> {
         name: [&str; 2],
     ) -> Result<(), StopReason> {
         let Some(value) = scalar(value, place)? else { return Ok(()) };
+        if self.builder.skip(time.time, name) {
+            return Ok(());
+        }
         let name = self.builder.name(place, name)?;
         Ok(self.builder.add(&time.place, time.time, name, value, None)?)
     }

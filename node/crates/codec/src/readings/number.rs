@@ -144,6 +144,11 @@ impl Number {
     }
 }
 
+/// Reverses [`Number::as_str`].
+pub fn parse_number(text: &str) -> Option<Number> {
+    Number::plain(text).or_else(|| Number::from_json(text))
+}
+
 impl From<u64> for Number {
     fn from(number: u64) -> Number {
         Number(number.to_string().into())

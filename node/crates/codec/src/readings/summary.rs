@@ -20,7 +20,8 @@ use std::{cmp::Ordering, sync::Arc};
 pub struct Interval {
     length: Length,
     zone: TimeZone,
-    /// A local time at which an interval of fixed length starts, in milliseconds.
+    /// A local time at which an interval of fixed length starts, in milliseconds. Months start as much after midnight as this
+    /// is after [`MONDAY`].
     origin: i64,
 }
 
@@ -77,13 +78,19 @@ pub fn aligned_interval(length: i64, origin: i64, zone: TimeZone) -> Interval {
     Interval { length: Length::Millis(length), zone, origin }
 }
 
-/// Returns the arguments of [`Interval::new`] and [`Interval::in_zone`] that give an interval, if there are any.
-pub fn interval_parts(interval: Interval) -> Option<(XsdDuration, TimeZone)> {
+/// Makes the intervals start this many milliseconds later on the local clock than [`Interval::new`] does.
+pub fn with_offset(interval: Interval, offset_ms: u32) -> Interval {
+    Interval { origin: MONDAY + i64::from(offset_ms), ..interval }
+}
+
+/// Returns the arguments of [`Interval::new`], [`Interval::in_zone`] and [`with_offset`] that give an interval, if there are any.
+pub fn interval_parts(interval: Interval) -> Option<(XsdDuration, TimeZone, u32)> {
     let (months, millis) = match interval.length {
         Length::Millis(millis) => (0, millis.try_into().ok()?),
         Length::Months(months) => (months.try_into().ok()?, 0),
     };
-    (interval.origin == MONDAY).then_some((XsdDuration { negative: false, months, millis }, interval.zone))
+    let offset_ms = interval.origin.checked_sub(MONDAY)?.try_into().ok()?;
+    Some((XsdDuration { negative: false, months, millis }, interval.zone, offset_ms))
 }
 
 /// Returns the end of the interval that contains `time`.
@@ -126,11 +133,12 @@ impl Interval {
             }
             Length::Millis(length) => self.zone.earliest(local - (local - self.origin).rem_euclid(length)),
             Length::Months(length) => {
-                let (year, month, _) = civil(local.div_euclid(DAY));
+                let offset = self.origin - MONDAY;
+                let (year, month, _) = civil((local - offset).div_euclid(DAY));
                 let month = (year * 12 + month - 1).div_euclid(length) * length;
                 let (year, month) = (month.div_euclid(12), month.rem_euclid(12) + 1);
                 let begin = Timestamp::parse(&format!("{year:04}-{month:02}-01T00:00:00Z"));
-                begin.map_or(Timestamp::FIRST, |begin| self.zone.earliest(begin.0))
+                begin.map_or(Timestamp::FIRST, |begin| self.zone.earliest(begin.0 + offset))
             }
         }
     }
@@ -428,6 +436,20 @@ mod tests {
             summarizer.add(reading("2026-12-23T12:00:00Z", "x", value));
         }
         assert!(summarizer.end()[0].mean.as_ref().unwrap().to_f64().abs() < 1e300);
+    }
+
+    #[test]
+    fn gas_days_and_months_start_at_six_on_the_local_clock() {
+        let zone = TimeZone::parse("Europe/Berlin").unwrap();
+        for (every, time, begin, end) in [
+            ("1d", "2026-03-29T03:59:00Z", "2026-03-28T05:00:00Z", "2026-03-29T04:00:00Z"),
+            ("1d", "2026-10-25T04:30:00Z", "2026-10-24T04:00:00Z", "2026-10-25T05:00:00Z"),
+            ("P1M", "2026-04-01T03:59:00Z", "2026-03-01T05:00:00Z", "2026-04-01T04:00:00Z"),
+        ] {
+            let interval = Interval::new(duration(every).unwrap()).unwrap().in_zone(zone);
+            let (interval, time) = (with_offset(interval, 6 * 3_600_000), Timestamp::parse(time).unwrap());
+            assert_eq!([interval.begin(time), interval.end(time)].map(|time| time.to_string()), [begin, end]);
+        }
     }
 
     #[test]

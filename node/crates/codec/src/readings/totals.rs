@@ -73,9 +73,15 @@ impl Column {
     }
 }
 
-/// Returns the column `consumption`.
-pub fn consumption_of(totals: &Totals) -> Option<&Number> {
-    totals.consumed.as_ref().map(|consumed| &consumed.amount)
+/// Returns the columns `consumption` and `estimated`.
+pub fn consumption_of(totals: &Totals) -> Option<(&Number, bool)> {
+    totals.consumed.as_ref().map(|consumed| (&consumed.amount, consumed.is_estimated))
+}
+
+/// Returns a row with only the ordinary columns, `consumption` and `estimated`.
+pub fn totals_of(summary: Summary, consumption: Option<(Number, bool)>) -> Totals {
+    let consumed = consumption.map(|(amount, is_estimated)| Consumed { amount, is_estimated });
+    Totals { first: summary.last.clone(), summary, sum: None, increase: None, resets: 0, consumed }
 }
 
 impl Totals {
@@ -86,14 +92,8 @@ impl Totals {
         consumed: Option<Consumed>,
     ) -> Totals {
         let last = Value::Bool(false);
-        Totals {
-            first: last.clone(),
-            summary: Summary { time, name, unit, min: None, max: None, mean: None, last, count: 0 },
-            sum: None,
-            increase: None,
-            resets: 0,
-            consumed,
-        }
+        let summary = Summary { time, name, unit, min: None, max: None, mean: None, last, count: 0 };
+        Totals { consumed, ..totals_of(summary, None) }
     }
 }
 

@@ -1,15 +1,15 @@
 //! Writes readings and their summaries, page by page.
 
-mod fleet;
-mod prometheus;
+pub(crate) mod fleet;
+pub(crate) mod prometheus;
 
 pub use fleet::{FleetLayout, FleetRows, FleetWriter};
 
 use super::{
-    Column, Number, Reading, Summary, Totals, Value, excel,
+    Column, Number, Reading, Summary, TimeZone, Totals, Value, excel,
     number::CommaMeaning,
     reading::BINARY,
-    table::{IN_UTC, is_plain_name, is_plain_text, marked},
+    table::{is_plain_name, is_plain_text, marked},
     usage::Consumed,
 };
 use banyan_model::Timestamp;
@@ -50,6 +50,13 @@ pub struct Writer {
     format: Format,
     columns: Vec<&'static str>,
     is_empty: bool,
+    /// The zone of the times in the Excel format.
+    zone: TimeZone,
+}
+
+/// Makes the Excel format show the times of a zone instead of UTC.
+pub fn writer_in(writer: Writer, zone: TimeZone) -> Writer {
+    Writer { zone, ..writer }
 }
 
 /// Value in a column of a row.
@@ -76,17 +83,17 @@ pub(super) const SUMMARY: [&str; 7] = ["name", "unit", "min", "max", "mean", "la
 impl Writer {
     /// Creates a writer for readings or for summaries.
     pub fn new(format: Format, has_summaries: bool) -> Writer {
-        Writer {
-            format,
-            columns: if has_summaries { SUMMARY.into() } else { READING.into() },
-            is_empty: true,
-        }
+        Writer::with_columns(format, if has_summaries { SUMMARY.into() } else { READING.into() })
+    }
+
+    fn with_columns(format: Format, columns: Vec<&'static str>) -> Writer {
+        Writer { format, columns, is_empty: true, zone: TimeZone::UTC }
     }
 
     /// Creates a writer for [`Totals`], with these columns after those of a summary.
     pub fn for_totals(format: Format, columns: &[Column]) -> Writer {
         let names = columns.iter().flat_map(|column| column.names()).copied();
-        Writer { format, columns: SUMMARY.into_iter().chain(names).collect(), is_empty: true }
+        Writer::with_columns(format, SUMMARY.into_iter().chain(names).collect())
     }
 
     /// Returns the format.
@@ -103,7 +110,7 @@ impl Writer {
             Format::Excel { has_decimal_comma } => {
                 let separator = if has_decimal_comma { ";" } else { "," };
                 // Without the byte order mark, Excel assumes a legacy encoding.
-                format!("\u{FEFF}time{IN_UTC}{separator}{}\r\n", self.columns.join(separator))
+                format!("\u{FEFF}time ({}){separator}{}\r\n", self.zone, self.columns.join(separator))
             }
         };
         text.into_bytes()
@@ -171,7 +178,8 @@ impl Writer {
                     rows,
                     |row| {
                         let (time, cells) = cells(row);
-                        let time = time.to_string().replace('T', " ").replace('Z', "");
+                        let time =
+                            Timestamp(self.zone.local(time)).to_string().replace('T', " ").replace('Z', "");
                         (with_comma(&time, comma), cells.into_iter().map(move |cell| cell.in_excel(comma)))
                     },
                 );

@@ -96,6 +96,16 @@ pub fn local_millis(zone: TimeZone, time: Timestamp) -> i64 {
     zone.local(time)
 }
 
+/// Formats a time as the clock of a zone shows it, with its offset: `2026-01-01T00:00:00+01:00`.
+pub fn local_time_text(zone: TimeZone, time: Timestamp) -> String {
+    let ahead = zone.local(time) - time.0;
+    // The offsets of local mean times have seconds, which the format lacks.
+    if ahead == 0 || ahead % 60_000 != 0 {
+        return time.to_string();
+    }
+    Timestamp(time.0 + ahead).to_string().replace('Z', &TimeZone::fixed(ahead).to_string())
+}
+
 impl fmt::Display for TimeZone {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {

@@ -6,10 +6,13 @@ use crate::{
     handler::FleetSelection,
     identity::Identity,
     names, readings,
-    request::{readings::now, target},
+    request::{readings::now, selection::shown_zone, target},
     response::ResponseContext,
 };
-use banyan_codec::readings::{FleetLayout, FleetWriter, Format};
+use banyan_codec::{
+    internal::fleet_writer_in,
+    readings::{FleetLayout, FleetWriter, Format},
+};
 use banyan_model::{Refusal, RequestPrimitive, ResponsePrimitive};
 use banyan_net::Peer;
 use http::request::Parts;
@@ -35,7 +38,8 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             let rows = self.handler.fleet(request, selection).await?;
             let (selection, format) = parsed?;
             let rows = expiry::until_ended(rows, self.watch_request(head, peer).await?);
-            let writer = FleetWriter::new(format, &selection.layout());
+            let zone = shown_zone(head.uri.query().unwrap_or_default());
+            let writer = fleet_writer_in(FleetWriter::new(format, &selection.layout()), zone);
             let media_type = writer.media_type();
             let body =
                 ResponseBody::stream(writer.begin().into(), readings::chunks(Box::pin(rows), writer, format));

@@ -24,8 +24,6 @@ const QUERY_PATH: &str = "/query";
 const CHECKS: [(&str, Option<&str>); 3] =
     [("/ping", None), ("/health", Some("pass")), ("/ready", Some("ready"))];
 const VERSION: &str = concat!("banyan-", env!("CARGO_PKG_VERSION"));
-/// The container of a database whose name has only an application.
-const CONTAINER_DEFAULT: &str = "metrics";
 /// The user name with which a client of version 1 sends a token as its password.
 const TOKEN_USER: &str = "token";
 
@@ -85,7 +83,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         let mut names: Vec<String> =
             parameter(name).ok_or_else(invalid)?.split('/').map(percent::encode).collect();
         if names.len() == 1 {
-            names.push(CONTAINER_DEFAULT.to_owned());
+            names.push(banyan_influxql::CONTAINER_DEFAULT.to_owned());
         }
         let mut target = format!(
             "{}/applications/{}/containers/{}/readings?precision={}",

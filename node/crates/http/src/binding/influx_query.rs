@@ -4,13 +4,14 @@
 use super::{Binding, expiry, influx, without_body::RequestWithoutBody};
 use crate::{
     Handler, RequestBody, Response, gzip,
-    handler::{FleetSelection, ListingError},
+    handler::ListingError,
     http_status,
     identity::Identity,
     memory,
     request::{
         claims::Claims,
         criteria::{pairs, refuse},
+        fleet::selection_of,
         readings::now,
     },
     response::ResponseContext,
@@ -185,7 +186,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         }
         let mut execution = Execution::new(statement, database)?;
         for scan in execution.scans() {
-            let rows = self.handler.fleet(client.request.clone(), Ok(FleetSelection::of_scan(scan))).await?;
+            let rows = self.handler.fleet(client.request.clone(), Ok(selection_of(scan))).await?;
             let watch = self.watch_request(&client.head, client.peer).await?;
             let mut rows = Box::pin(expiry::until_ended(rows, watch));
             let output = Arc::clone(output);
@@ -229,8 +230,15 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         }
         // A client may read some containers of an application without reading the application.
         let pattern = database.pattern().to_owned();
-        let scan = Scan { pattern, names: Vec::new(), since: None, until: None, kind: ScanKind::Newest };
-        let mut rows = self.handler.fleet(client.request.clone(), Ok(FleetSelection::of_scan(scan))).await?;
+        let scan = Scan {
+            pattern,
+            names: Vec::new(),
+            since: None,
+            until: None,
+            kind: ScanKind::Newest,
+            statement: None,
+        };
+        let mut rows = self.handler.fleet(client.request.clone(), Ok(selection_of(scan))).await?;
         match rows.next().await.transpose()? {
             Some(part) if !part.is_empty() => Ok(()),
             _ => Err(Failure::Statement(format!("database not found: {name}"))),

@@ -1,20 +1,20 @@
-//! Summaries with additional columns. Most are computed here from the readings, because an increase needs the readings in
-//! ascending order, and one from before the selected period.
+//! The summaries of one container with columns that depend on readings outside the selected period.
 
 use super::{Binding, expiry};
 use crate::{
     Handler, Response, ResponseBody,
-    handler::{FleetSelection, Lines, SelectedLines, Selection},
+    handler::{FleetSelection, Selection},
     identity::Identity,
     readings::{self, ChunkWriter},
 };
-use banyan_codec::readings::{Column, FleetRows, Interval, Totalizer, Writer};
+use banyan_codec::readings::{Column, FleetRows, Writer};
 use banyan_model::{RequestPrimitive, ResponsePrimitive};
 use banyan_net::Peer;
 use http::request::Parts;
 
-/// Number of readings before `since` among which the base of each increase is searched.
-const PRECEDING_MAX: u64 = 10_000;
+pub(super) fn reads_around_period(selection: &Selection, columns: &[Column]) -> bool {
+    columns.contains(&Column::Consumption) || columns.contains(&Column::Increase) && selection.since.is_some()
+}
 
 /// Writes the totals of a fleet query for one container, without the column `container`.
 struct ContainerTotals(Writer);
@@ -36,8 +36,8 @@ impl ChunkWriter for ContainerTotals {
 }
 
 impl<H: Handler, I: Identity> Binding<H, I> {
-    /// Serves summaries with `consumption`. A fleet query computes them, because it reads around the period.
-    pub(super) async fn consumption(
+    /// Serves these summaries. A fleet query computes them, because it can read around its period.
+    pub(super) async fn counter_totals(
         &self,
         request: RequestPrimitive,
         selection: FleetSelection,
@@ -52,31 +52,5 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         let chunks = readings::chunks(Box::pin(rows), ContainerTotals(writer), format);
         let body = ResponseBody::stream(begin.into(), chunks);
         Ok(readings::with_headers(body, format, format.media_type(), &container))
-    }
-
-    /// Returns the readings of a selection, and the totalizer for them.
-    pub(super) async fn totals(
-        &self,
-        request: RequestPrimitive,
-        selection: Selection,
-        interval: Interval,
-        columns: &[Column],
-    ) -> Result<(SelectedLines, Totalizer), ResponsePrimitive> {
-        let mut totalizer = Totalizer::new(interval);
-        if selection.since.is_some() && columns.contains(&Column::Increase) {
-            let preceding = Selection {
-                until: selection.since,
-                names: selection.names.clone(),
-                newest: Some(PRECEDING_MAX),
-                limit: Some(PRECEDING_MAX),
-                ..Selection::default()
-            };
-            for part in self.handler.readings(request.clone(), preceding).await?.first {
-                if let Lines::Readings(readings) = part {
-                    readings.into_iter().for_each(|reading| totalizer.precede(reading));
-                }
-            }
-        }
-        Ok((self.handler.readings(request, Selection { every: None, ..selection }).await?, totalizer))
     }
 }

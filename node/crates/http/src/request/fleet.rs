@@ -6,7 +6,7 @@ use super::{
     selection::{Presentation, Selection, time_in, zone},
 };
 use banyan_codec::readings::{Column, Combination, FleetLayout, Interval, duration};
-use banyan_influxql::{Scan, ScanKind};
+use banyan_influxql::{Scan, ScanKind, StatementSource};
 use banyan_model::{Path, Refusal, Timestamp, internal::Reason, query::fleet, readings::READINGS};
 use std::ops::Range;
 
@@ -36,6 +36,27 @@ pub struct FleetSelection {
     /// The rows of the response.
     pub rows: RowSelection,
     skips_unreachable: bool,
+    statement: Option<StatementSource>,
+}
+
+/// Returns the InfluxQL statement for which the nodes may aggregate the rows.
+pub fn statement_of(selection: &FleetSelection) -> Option<&StatementSource> {
+    selection.statement.as_ref()
+}
+
+/// Selects what an InfluxQL statement needs.
+pub fn selection_of(Scan { pattern, names, since, until, kind, statement }: Scan) -> FleetSelection {
+    let rows = match kind {
+        ScanKind::Readings => RowSelection::All,
+        ScanKind::Newest => {
+            RowSelection::Newest { count: 1, within_ms: since.is_none().then_some(WITHIN_MS) }
+        }
+        ScanKind::Consumption(interval) => {
+            RowSelection::Summaries { interval, columns: vec![Column::Consumption] }
+        }
+    };
+    let readings = Selection { since, until, names, ..Selection::default() };
+    FleetSelection { pattern: Some(pattern), statement, ..FleetSelection::new(readings, rows) }
 }
 
 /// Returns true if the client accepts a result without the containers whose accessRights are unreachable.
@@ -114,32 +135,20 @@ impl FleetSelection {
         interval: Interval,
         columns: Vec<Column>,
     ) -> FleetSelection {
+        FleetSelection::new(
+            Selection { every: None, ..selection },
+            RowSelection::Summaries { interval, columns },
+        )
+    }
+
+    fn new(readings: Selection, rows: RowSelection) -> FleetSelection {
         FleetSelection {
             pattern: None,
             search_strings: Vec::new(),
-            readings: Selection { every: None, ..selection },
-            rows: RowSelection::Summaries { interval, columns },
-            skips_unreachable: false,
-        }
-    }
-
-    /// Selects what an InfluxQL statement needs.
-    pub(crate) fn of_scan(Scan { pattern, names, since, until, kind }: Scan) -> FleetSelection {
-        let rows = match kind {
-            ScanKind::Readings => RowSelection::All,
-            ScanKind::Newest => {
-                RowSelection::Newest { count: 1, within_ms: since.is_none().then_some(WITHIN_MS) }
-            }
-            ScanKind::Consumption(interval) => {
-                RowSelection::Summaries { interval, columns: vec![Column::Consumption] }
-            }
-        };
-        FleetSelection {
-            pattern: Some(pattern),
-            search_strings: Vec::new(),
-            readings: Selection { since, until, names, ..Selection::default() },
+            readings,
             rows,
             skips_unreachable: false,
+            statement: None,
         }
     }
 
@@ -162,7 +171,8 @@ impl FleetSelection {
             ..Selection::default()
         };
         let OwnParameters { pattern, search_strings, skips_unreachable, .. } = own;
-        let selection = FleetSelection { pattern, search_strings, readings, rows, skips_unreachable };
+        let selection =
+            FleetSelection { pattern, search_strings, readings, rows, skips_unreachable, statement: None };
         Ok((selection, format.filter(|_| !is_prometheus)))
     }
 
@@ -199,9 +209,7 @@ impl FleetSelection {
         Ok(FleetSelection {
             pattern,
             search_strings,
-            readings,
-            rows: RowSelection::Live(since),
-            skips_unreachable: false,
+            ..FleetSelection::new(readings, RowSelection::Live(since))
         })
     }
 

@@ -2,14 +2,19 @@
 //! not be what the client requested.
 
 use super::criteria::{invalid, once, pairs, refuse};
-use banyan_codec::readings::{Column, Interval, TimeZone, duration, point_in_time_in};
+use banyan_codec::{
+    internal::with_offset,
+    readings::{Column, Interval, TimeZone, duration, point_in_time_in},
+};
 use banyan_model::{Refusal, Timestamp};
 
 /// Maximum value of `limit`. A response with a limit is assembled in memory before it is sent.
 const LIMIT_MAX: u64 = 10_000;
 
 /// Parameters of a RETRIEVE of readings. `skip` is not listed, because it appears only in next-page links.
-const NAMES: &str = "since, until, newest, name, every, zone, columns, limit or format";
+const NAMES: &str = "since, until, newest, name, every, zone, offset, columns, limit, format or times";
+/// Every month is longer than an offset.
+const OFFSET_DAYS_MAX: u64 = 27;
 
 /// Readings that a client requests. A line is a reading, or a summary with [`Selection::every`].
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -56,6 +61,8 @@ impl Selection {
         let mut selection = Selection::default();
         let mut skip = None;
         let mut format = None;
+        let mut offset = None;
+        let mut has_local_times = false;
         for pair in pairs(query) {
             let (name, value) = pair?;
             match &*name {
@@ -72,6 +79,20 @@ impl Selection {
                     once(&mut selection.every, &name, interval?.in_zone(zone))?;
                 }
                 "zone" => {}
+                "offset" => {
+                    let span = duration(&value).filter(|span| span.months == 0 && !span.negative);
+                    let millis =
+                        span.map(|span| span.millis).filter(|millis| *millis <= OFFSET_DAYS_MAX * 86_400_000);
+                    let expected = format!("a duration such as 6h, up to {OFFSET_DAYS_MAX}d");
+                    let millis = millis.and_then(|millis| u32::try_from(millis).ok());
+                    once(
+                        &mut offset,
+                        &name,
+                        millis.ok_or_else(|| invalid(&name, "duration", &value, &expected))?,
+                    )?;
+                }
+                "times" if value == "local" => has_local_times = true,
+                "times" => return Err(invalid(&name, "value", &value, "local")),
                 "columns" => {
                     let list = value.split(',').map(Column::parse).collect::<Option<Vec<_>>>();
                     let list = list
@@ -89,6 +110,15 @@ impl Selection {
             }
         }
         selection.skip = skip.unwrap_or_default();
+        if let Some(offset) = offset {
+            let every = selection
+                .every
+                .ok_or_else(|| refuse("offset", "applies only to summaries; add every, as in every=1d"))?;
+            selection.every = Some(with_offset(every, offset));
+        }
+        if has_local_times && format.as_deref() != Some("excel") {
+            return Err(refuse("times", "applies only to format=excel"));
+        }
         if columns.is_some() && selection.every.is_none() {
             return Err(refuse("columns", "applies only to summaries; add every, as in every=1d"));
         }
@@ -112,6 +142,12 @@ pub(super) fn zone(query: &str) -> Result<TimeZone, Refusal> {
         once(&mut zone, &name, parsed.ok_or_else(|| invalid(&name, "time zone", &value, expected))?)?;
     }
     Ok(zone.unwrap_or(TimeZone::UTC))
+}
+
+/// Returns the zone in which the response to a valid query shows its times.
+pub(crate) fn shown_zone(query: &str) -> TimeZone {
+    let is_local = pairs(query).flatten().any(|(name, _)| name == "times");
+    zone(query).ok().filter(|_| is_local).unwrap_or(TimeZone::UTC)
 }
 
 /// Reads a point in time, which is in `zone` unless it has an offset.
@@ -177,6 +213,9 @@ mod tests {
             ("columns=sum", "columns: applies only to summaries"),
             ("every=1d&columns=sum,sum", "columns: invalid list"),
             ("every=1d&columns=sum&newest=1", "columns: cannot be combined with newest"),
+            ("offset=6h", "offset: applies only to summaries"),
+            ("every=P1M&offset=28d", "offset: invalid duration"),
+            ("times=local&format=csv", "times: applies only to format=excel"),
             ("name=%ff", "name: invalid percent-encoding"),
         ] {
             let refusal = Selection::read(query, NOON).unwrap_err();

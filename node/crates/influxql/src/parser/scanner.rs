@@ -42,6 +42,10 @@ impl<'t> Scanner<'t> {
         scanner
     }
 
+    pub(super) fn rest(&self) -> &'t str {
+        self.rest
+    }
+
     pub(super) fn is_at_end(&self) -> bool {
         self.rest.is_empty()
     }

@@ -78,6 +78,23 @@ impl Aggregate {
         }
     }
 
+    /// Adds the state after other values. Returns false if it is that of another kind of aggregate.
+    pub(super) fn merge(self, state: &mut Accumulator, other: Accumulator) -> bool {
+        match (&mut *state, other) {
+            (Accumulator::Total { sum, count }, Accumulator::Total { sum: more, count: further }) => {
+                (*sum, *count) = (*sum + more, count.saturating_add(further));
+            }
+            (Accumulator::Range { min, max }, Accumulator::Range { min: lowest, max: highest }) => {
+                (*min, *max) = (min.min(lowest), max.max(highest));
+            }
+            (Accumulator::Selected { .. }, Accumulator::Selected { time, value }) => {
+                self.add(state, time, &value, value.number().unwrap_or_default());
+            }
+            _ => return false,
+        }
+        true
+    }
+
     /// Returns the result, with the time of its point if it is one of the values.
     pub(super) fn finish(self, state: Accumulator) -> (Option<i64>, Value) {
         let number = match (self, state) {

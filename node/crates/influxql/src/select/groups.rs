@@ -14,7 +14,7 @@ use std::{
 };
 
 /// The size of a window in a map, whose nodes are half empty, in bytes.
-const WINDOW_BYTES: usize = 2 * size_of::<(i64, Accumulator)>();
+pub(super) const WINDOW_BYTES: usize = 2 * size_of::<(i64, Accumulator)>();
 /// The size of an entry in a map apart from its texts, in bytes.
 const ENTRY_BYTES: usize = 128;
 /// Number of points beyond twice a limit at which the surplus is dropped.
@@ -51,15 +51,15 @@ pub(super) struct RawPoint {
 }
 
 impl Groups {
-    pub(super) fn note_tags(
+    pub(super) fn note_tags<'k>(
         &mut self,
         query: &Query,
         measurement: &str,
-        tags: &Tags,
+        keys: impl Iterator<Item = &'k String>,
         budget: &mut Budget,
     ) -> Result<(), Error> {
         if query.plan.has_wildcard || query.select.group_by.iter().any(|matcher| matcher.names().is_none()) {
-            for key in tags.keys() {
+            for key in keys {
                 if self.tag_keys.entry(measurement.to_owned()).or_default().insert(key.clone()) {
                     budget.charge(ENTRY_BYTES + measurement.len() + key.len())?;
                 }

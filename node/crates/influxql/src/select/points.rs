@@ -45,9 +45,9 @@ pub(super) struct UntypedKey {
     name: String,
     /// True if the test holds for an empty tag.
     accepts_empty: bool,
-    is_field: bool,
+    pub(super) is_field: bool,
     /// True if a point was selected that lacks the key.
-    was_missing: bool,
+    pub(super) was_missing: bool,
 }
 
 impl UntypedKey {
@@ -55,7 +55,7 @@ impl UntypedKey {
         UntypedKey { name: name.to_owned(), accepts_empty, is_field: false, was_missing: false }
     }
 
-    fn check(&self) -> Result<(), Error> {
+    pub(super) fn check(&self) -> Result<(), Error> {
         if !(self.is_field && self.was_missing) {
             return Ok(());
         }
@@ -114,7 +114,9 @@ impl Selection {
             if self.untyped.iter().any(|key| key.is_field) {
                 return Err(Error::unsupported("consumption() with a condition on a field"));
             }
-            if let Some((amount, (series, field))) = banyan_codec::internal::consumption_of(row).zip(place) {
+            if let Some(((amount, _), (series, field))) =
+                banyan_codec::internal::consumption_of(row).zip(place)
+            {
                 self.points.series[series].fields.push((field, Value::Stored(amount.clone())));
                 self.points.open.push(series);
                 // The first window may start before the period.
@@ -125,7 +127,7 @@ impl Selection {
         Ok(())
     }
 
-    pub(super) fn complete_points(&mut self, budget: &mut Budget) -> Result<(), Error> {
+    pub(crate) fn complete_points(&mut self, budget: &mut Budget) -> Result<(), Error> {
         let Selection { query, fields, untyped, points, groups } = self;
         for index in points.open.drain(..) {
             let point = &mut points.series[index];
@@ -173,20 +175,20 @@ impl Selection {
         let mut bytes = ENTRY_BYTES + quantity.0.as_deref().map_or(0, str::len);
         let mut place = None;
         if series.select_measurement(filter) {
-            groups.note_tags(query, series.measurement, &series.tags, budget)?;
+            groups.note_tags(query, series.measurement, series.tags.keys(), budget)?;
             for key in untyped.iter_mut().filter(|key| key.name == series.field) {
                 key.is_field = true;
                 key.check()?;
             }
-            if query.plan.has_wildcard && !fields.contains_key(series.field) {
+            if query.plan.has_wildcard && !fields.contains_key(&*series.field) {
                 budget.charge(ENTRY_BYTES + series.field.len())?;
-                fields.insert(series.field.to_owned(), fields.len());
+                fields.insert(series.field.to_string(), fields.len());
             }
             let holds = filter
                 .condition
                 .as_ref()
                 .map_or(Some(true), |condition| condition.holds_for_series(&series.tags));
-            if let Some(field) = fields.get(series.field).filter(|_| holds != Some(false)) {
+            if let Some(field) = fields.get(&*series.field).filter(|_| holds != Some(false)) {
                 let tags = Arc::new(series.tags);
                 let known = points.series.len();
                 let index =

@@ -21,6 +21,7 @@ mod discover;
 mod explain;
 mod fleet;
 mod known_readers;
+mod reader_filter;
 mod reading_names;
 mod readings;
 mod references;

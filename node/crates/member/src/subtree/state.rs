@@ -5,6 +5,7 @@ pub(super) mod cache_budget;
 mod clock;
 pub(super) mod merge_state;
 pub(super) mod read_cache;
+pub(super) mod reader_cache;
 pub(super) mod rebuild;
 pub(super) mod replica;
 pub(super) mod restore_entry;

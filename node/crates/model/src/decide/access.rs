@@ -21,6 +21,7 @@ use std::{collections::BTreeSet, convert::Infallible, sync::Arc};
 pub(crate) mod bound;
 mod explain;
 pub(crate) mod permitted;
+pub(crate) mod readers;
 pub(crate) mod remote;
 mod rules;
 

@@ -56,6 +56,13 @@ impl Scope {
         }
     }
 
+    /// Returns true if the steps visit the containers of all subtrees.
+    pub(crate) fn visits_everything(&self) -> bool {
+        self.prefixes.is_empty()
+            && self.search_strings.is_empty()
+            && self.roots.iter().all(|root| root.len() < 2)
+    }
+
     /// Returns some paths after `from` and up to the slot `last` that may have a selected container. Also returns the
     /// position of the next step, unless these are the last ones.
     ///

@@ -118,6 +118,17 @@ impl Key {
         of_subtree(path, bytes)
     }
 
+    pub(crate) fn is_resource(bytes: &[u8]) -> bool {
+        bytes.first() == Some(&RESOURCE)
+    }
+
+    /// Reverses [`Key::resource`]; `None` for other kinds or invalid bytes.
+    pub(crate) fn resource_path(bytes: &[u8]) -> Option<Path> {
+        let (rest, name) = (bytes.strip_prefix(&[RESOURCE])?, Key::name(bytes)?);
+        let parent = segments(&rest[..rest.len() - name.len() - 1])?;
+        Some(if name.is_empty() { parent } else { parent.child(name) })
+    }
+
     /// `Record::Instances` of a container.
     pub fn instances(container: &Path) -> Key {
         of_subtree(container, path_bytes(INSTANCES, container))

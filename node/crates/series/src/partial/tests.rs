@@ -1,5 +1,6 @@
 use super::*;
-use banyan_codec::readings::{FleetRows, duration};
+use banyan_codec::readings::{FleetLayout, FleetWriter, Format, duration};
+use banyan_influxql::{Budget, Database, Epoch, Execution, Response};
 use banyan_model::{
     Content, Path, ResponsePrimitive,
     readings::{MeasuredInstance, MeasuredSpan, ReadingsPage, ReadingsPlace, ReadingsQuery},
@@ -42,7 +43,7 @@ impl Fleet {
                 }
             };
             (
-                Path::scl_base().child("containers").child(index.to_string()),
+                Path::parse(&format!("/applications/m{index}/containers/energy")).unwrap(),
                 (0..40).map(&mut instance).collect(),
             )
         };
@@ -74,66 +75,122 @@ impl PageSource for Fleet {
     }
 }
 
-async fn read_at_edge(rows: &mut Rows, container: Container) {
+async fn read_at_edge(rows: &mut Rows, container: Container, part: &mut Vec<FleetRows>) {
     rows.open(container);
     while rows.is_open() {
-        rows.advance(&mut Vec::new()).await.unwrap();
+        rows.advance(part).await.unwrap();
     }
 }
 
-/// Returns the CSV of the result. Means are sums of floating-point numbers, whose last digits depend on their order.
-fn text(mut rows: Rows, columns: &[Column]) -> Vec<String> {
-    use banyan_codec::readings::{FleetLayout, FleetWriter, Format};
-    let rows: Vec<FleetRows> = rows.next_combined(usize::MAX).into_iter().collect();
-    let csv = FleetWriter::new(Format::Csv, &FleetLayout::Combined(columns.to_vec())).write(&rows);
-    let rounded = |cell: &str| match cell.parse::<f64>() {
-        Ok(number) => format!("{number:.6}"),
-        Err(_) => cell.to_owned(),
-    };
-    let lines = String::from_utf8(csv).unwrap();
-    lines.lines().map(|line| line.split(',').map(rounded).collect::<Vec<_>>().join(",")).collect()
-}
-
-#[tokio::test]
-async fn the_result_does_not_depend_on_which_node_or_edge_combines_a_container() {
+/// Returns the rows of a query. With `rng`, three nodes evaluate most containers, and otherwise the edge reads all of them.
+async fn evaluate(
+    fleet: &Arc<Fleet>,
+    query: &v1::FleetQuery,
+    (readings, selection): (&Selection, &RowSelection),
+    mut rng: Option<&mut StdRng>,
+) -> Vec<FleetRows> {
     let scl = Scl {
         id: "nscl".to_owned(),
         base: "/m2m".to_owned(),
         authorities: Vec::new(),
         founded_at: Timestamp(0),
     };
-    for seed in 0..40 {
+    let mut edge = Rows::new(fleet.clone(), scl.clone(), readings.clone(), selection.clone());
+    let mut nodes = [(); 3].map(|()| Evaluator::new(query, fleet.clone(), scl.clone()).unwrap());
+    let mut part = Vec::new();
+    for path in fleet.0.keys() {
+        let mut container = fleet.open(path);
+        if let Some(rng) = &mut rng {
+            let is_late = rng.random_ratio(1, 4);
+            let outcome = nodes[rng.random_range(0..3)].add(fleet.open(path), || is_late).await;
+            assert_eq!(outcome == Evaluated::Abandoned, is_late);
+            match outcome {
+                Evaluated::Added => continue,
+                Evaluated::Totals(totals) => {
+                    let sent = v1::FleetContainer::from(Container {
+                        path: path.clone(),
+                        totals,
+                        ..Container::default()
+                    });
+                    container = sent.try_into().unwrap();
+                }
+                Evaluated::Abandoned => {}
+            }
+        }
+        read_at_edge(&mut edge, container, &mut part).await;
+    }
+    for result in nodes.into_iter().filter_map(Evaluator::finish) {
+        edge.add_partial(result, &mut part).unwrap();
+    }
+    part.extend(edge.next_combined(usize::MAX));
+    part
+}
+
+/// Rounds the numbers in a response. The last digits of a floating-point sum depend on the order of its terms.
+fn rounded(response: &str) -> Vec<String> {
+    let round =
+        |cell: &str| cell.parse::<f64>().map_or_else(|_| cell.to_owned(), |number| format!("{number:.5}"));
+    response.split([',', '\n', '[', ']']).map(round).collect()
+}
+
+#[tokio::test]
+async fn summaries_do_not_depend_on_which_node_or_edge_evaluates_a_container() {
+    for seed in 0..60 {
         let mut rng = StdRng::seed_from_u64(seed);
         let fleet = Arc::new(Fleet::generate(&mut rng));
         let every = duration(["6h", "1d", "P1M"][seed as usize % 3]).unwrap();
         let interval = Interval::new(every).unwrap().in_zone(TimeZone::parse("Europe/Berlin").unwrap());
+        let interval = with_offset(interval, rng.random_range(0..3) * HOUR as u32);
         let mut columns = vec![Column::First, Column::Sum, Column::Increase];
         columns.extend((seed % 8 < 4).then_some(Column::Consumption));
-        let combination = COMBINATIONS[seed as usize % 4].0;
-        let selection = RowSelection::Combined { interval, columns: columns.clone(), combination };
-        let new_rows = || Rows::new(fleet.clone(), scl.clone(), Selection::default(), selection.clone());
-        let query = v1::FleetQuery {
-            combining: combining_query(&Selection::default(), &selection),
-            ..Default::default()
+        let (layout, rows) = match COMBINATIONS.get(seed as usize % 5) {
+            Some(&(combination, _)) => (
+                FleetLayout::Combined(columns.clone()),
+                RowSelection::Combined { interval, columns, combination },
+            ),
+            None => (FleetLayout::Totals(columns.clone()), RowSelection::Summaries { interval, columns }),
+        };
+        let readings = Selection::default();
+        let query = v1::FleetQuery { summarizing: summarizing(&readings, &rows), ..Default::default() };
+        let response = async |rng| {
+            let rows = evaluate(&fleet, &query, (&readings, &rows), rng).await;
+            rounded(&String::from_utf8(FleetWriter::new(Format::Csv, &layout).write(&rows)).unwrap())
         };
 
-        let (mut alone, mut edge) = (new_rows(), new_rows());
-        let mut nodes = [(); 3].map(|()| PartialCombiner::new(&query, fleet.clone(), scl.clone()).unwrap());
-        for path in fleet.0.keys() {
-            read_at_edge(&mut alone, fleet.open(path)).await;
-            let is_late = rng.random_ratio(1, 4);
-            let is_added = nodes[rng.random_range(0..3)].add(fleet.open(path), || is_late).await;
-            assert_eq!(is_added, !is_late);
-            if !is_added {
-                read_at_edge(&mut edge, fleet.open(path)).await;
-            }
-        }
-        for result in nodes.into_iter().filter_map(PartialCombiner::finish) {
-            edge.add_partial(result).unwrap();
-        }
+        let expected = response(None).await;
+        assert!(expected.len() >= 20, "{expected:?}");
+        assert_eq!(response(Some(&mut rng)).await, expected, "seed {seed}");
+    }
+}
 
-        let expected = text(alone, &columns);
-        assert!(expected.len() >= 2, "{expected:?}");
-        assert_eq!(text(edge, &columns), expected, "seed {seed}");
+#[tokio::test]
+async fn a_statement_does_not_depend_on_which_node_or_edge_aggregates_a_container() {
+    let statements = [
+        "SELECT count(t), sum(t), mean(kWh), spread(t) FROM /./ WHERE time > '2026-03-28' GROUP BY time(7h)",
+        "SELECT min(t), max(t), first(kWh), last(kWh) FROM /./ WHERE kWh > 100 GROUP BY *",
+        "SELECT max(t) FROM /./",
+        "SELECT consumption(kWh) FROM /./ GROUP BY time(1d) tz('Europe/Berlin')",
+    ];
+    for (seed, text) in (0..20).zip(statements.into_iter().cycle()) {
+        let mut rng = StdRng::seed_from_u64(seed);
+        let fleet = Arc::new(Fleet::generate(&mut rng));
+        let response = async |rng| {
+            let statement = banyan_influxql::parse(text, Timestamp(START + 200 * HOUR)).unwrap().remove(0);
+            let mut execution = Execution::new(statement, Database::parse("#").ok()).unwrap();
+            let (selection, mut query) =
+                (selection_of(execution.scans().remove(0)), v1::FleetQuery::default());
+            assert!(delegate(&selection, &mut query));
+            let (mut response, mut budget) = (Response::new(Epoch::default()), Budget::new(|_| true));
+            for rows in evaluate(&fleet, &query, (&selection.readings, &selection.rows), rng).await {
+                execution.add(&rows, &mut budget).unwrap();
+            }
+            assert!(execution.has_rows());
+            execution.finish(&mut response, &mut budget).unwrap();
+            rounded(&response.finish())
+        };
+
+        let expected = response(None).await;
+        assert!(expected.len() >= 8, "{expected:?}");
+        assert_eq!(response(Some(&mut rng)).await, expected, "seed {seed}");
     }
 }

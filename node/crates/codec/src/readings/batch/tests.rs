@@ -30,7 +30,37 @@ fn read(media_type: Option<&str>, bytes: &[u8], arrival: Arrival) -> Result<Vec<
         assert_eq!(readings.first().map(|reading| reading.time), Some(span.first));
         assert_eq!(readings.last().map(|reading| reading.time), Some(span.last));
     }
+    for name in readings.iter().take(20).map(|reading| &reading.name) {
+        let with_name =
+            |all: Vec<Reading>| all.into_iter().filter(|one| one.name == *name).collect::<Vec<_>>();
+        let selection = selected(&batch, bytes, arrival.at, name.as_deref().unwrap_or_default());
+        let all = stored_for_writer(Some(&batch.media_type), bytes, arrival.at, batch.span);
+        assert_eq!(with_name(selection), with_name(all));
+    }
     Ok(readings.iter().map(shown).collect())
+}
+
+fn selected(batch: &NewBatch, bytes: &[u8], creation_time: Timestamp, name: &str) -> Vec<Reading> {
+    let content = banyan_model::Content {
+        content_type: Some(batch.media_type.clone()),
+        bytes: bytes.to_vec().into(),
+        form: banyan_model::value::ContentForm::Text,
+    };
+    let instance =
+        MeasuredInstance { id: String::new(), sequence: 1, creation_time, span: batch.span, content };
+    stored_selection(&instance, &[name.to_owned()].into())
+}
+
+#[test]
+fn a_selection_skips_other_names_unless_they_make_the_content_invalid() {
+    let batch = NewBatch { media_type: "application/json".to_owned(), count: 0, span: None };
+    let values =
+        |json: &str| selected(&batch, json.as_bytes(), NOON, "c.d").iter().map(shown).collect::<Vec<_>>();
+    assert_eq!(values(r#"{"a":1,"b":2,"c":{"d":3,"e":4}}"#), ["12:00:00 a=1", "12:00:00 c.d=3"]);
+    let many: String = (0..READINGS_MAX).map(|index| format!(r#""x{index}":1,"#)).collect();
+    for others in [r#""a":1,"b":1e999,"#.to_owned(), format!(r#""a":1,"{}":1,"#, "b".repeat(300)), many] {
+        assert_eq!(values(&format!(r#"{{{others}"c.d":3}}"#)), [""; 0]);
+    }
 }
 
 #[track_caller]

@@ -112,7 +112,9 @@ impl Reader<'_> {
         let known = self.groups.get(&tag_value).map(|(_, context)| &context.points);
         let mut names = Vec::new();
         for (field, _) in line.fields.iter().filter(|(_, value)| value.is_some()) {
-            let name = series_name(&line.measurement, field, line.tags());
+            // A bucket with a tag has no containers from before this escape, whose names would change.
+            let escaped = self.tag.map(|_| field.replace('\\', "\\\\").replace('.', "\\."));
+            let name = series_name(&line.measurement, escaped.as_deref().unwrap_or(field), line.tags());
             // Every field repeats the tags, so a small line can have large names.
             self.name_bytes += name.len();
             if name.len() > LONG_NAME_MAX {

@@ -3,7 +3,7 @@
 use super::{
     Cell, Format, READING, SUMMARY, Writer, prometheus::Exposition, reading_cells, summary_cells, totals_cell,
 };
-use crate::readings::{Column, Combined, Deletion, Number, Reading, Totals, combine};
+use crate::readings::{Column, Combined, Deletion, Number, Reading, TimeZone, Totals, combine};
 use banyan_model::Timestamp;
 use std::ops::Range;
 
@@ -62,6 +62,9 @@ pub enum FleetRows {
         container: String,
         gauges: Vec<(Reading, Option<[Number; 2]>)>,
     },
+    /// Internal: what a node has aggregated for an InfluxQL statement.
+    #[doc(hidden)]
+    Aggregated(Vec<u8>),
 }
 
 /// Writes one document in chunks.
@@ -73,6 +76,11 @@ pub struct FleetWriter {
     exposition: Option<Exposition>,
 }
 
+/// Like [`writer_in`](super::writer_in).
+pub fn fleet_writer_in(writer: FleetWriter, zone: TimeZone) -> FleetWriter {
+    FleetWriter { table: super::writer_in(writer.table, zone), ..writer }
+}
+
 impl FleetRows {
     /// Returns the number of rows, counting a deletion once.
     pub fn count(&self) -> usize {
@@ -82,7 +90,7 @@ impl FleetRows {
             FleetRows::Combined(combined) => combined.len(),
             FleetRows::Arrived { readings, deletion, .. } => readings.len() + usize::from(deletion.is_some()),
             FleetRows::Gap { .. } | FleetRows::Removed { .. } => 1,
-            FleetRows::Position(_) => 0,
+            FleetRows::Position(_) | FleetRows::Aggregated(_) => 0,
             FleetRows::Gauges { gauges, .. } => gauges.len(),
         }
     }
@@ -106,7 +114,7 @@ impl FleetWriter {
             }
         };
         let exposition = (*layout == FleetLayout::Prometheus).then(Exposition::default);
-        FleetWriter { table: Writer { format, columns, is_empty: true }, added, exposition }
+        FleetWriter { table: Writer::with_columns(format, columns), added, exposition }
     }
 
     /// Returns the media type of the document.
@@ -131,7 +139,7 @@ impl FleetWriter {
             }
         }
         if rows.is_empty() {
-            Vec::new()
+            self.exposition.as_mut().map(Exposition::take_excess).unwrap_or_default()
         } else {
             self.table.rows(&rows, |(time, cells)| (*time, cells.clone()))
         }
@@ -139,7 +147,7 @@ impl FleetWriter {
 
     /// Returns the final chunk of the document.
     pub fn end(self) -> Vec<u8> {
-        self.exposition.map_or_else(|| self.table.end().to_vec(), Exposition::end)
+        self.exposition.map_or_else(|| self.table.end().to_vec(), |mut exposition| exposition.take())
     }
 }
 
@@ -189,7 +197,7 @@ fn add_rows<'a>(part: &'a FleetRows, added: &[&str], rows: &mut Vec<(Timestamp, 
         FleetRows::Removed { container, time } => {
             rows.push((*time, event_cells(container, "removed", Cell::Missing)))
         }
-        FleetRows::Position(_) => {}
+        FleetRows::Position(_) | FleetRows::Aggregated(_) => {}
         FleetRows::Gauges { container, gauges } => {
             rows.extend(gauges.iter().map(|(reading, _)| {
                 (reading.time, [&[Cell::Name(container)][..], &reading_cells(reading)].concat())

@@ -2,6 +2,7 @@
 
 use super::Cell;
 use crate::readings::{Number, Reading, Value};
+use std::mem;
 
 /// The name and the help text of each metric.
 const METRICS: [(&str, &str); 4] = [
@@ -11,14 +12,24 @@ const METRICS: [(&str, &str); 4] = [
     ("banyan_reading_max", "The highest value within the interval that ends with the newest one."),
 ];
 
-/// The samples of each metric. They are buffered, because the format does not allow metrics to alternate.
+/// Maximum number of series whose samples are grouped by metric, as the format asks. Beyond it, the metrics alternate, which
+/// Prometheus accepts.
+pub const GROUPED_SERIES_MAX: usize = 200_000;
+
 #[derive(Debug, Default)]
-pub(super) struct Exposition([String; METRICS.len()]);
+pub(super) struct Exposition {
+    /// The unsent samples of each metric.
+    samples: [String; METRICS.len()],
+    /// True for the metrics whose comments were sent. They must not be repeated.
+    is_introduced: [bool; METRICS.len()],
+    series: usize,
+}
 
 impl Exposition {
     pub(super) const MEDIA_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
     pub(super) fn add(&mut self, container: &str, gauges: &[(Reading, Option<[Number; 2]>)]) {
+        self.series += gauges.len();
         for (reading, extremes) in gauges {
             let mut labels = format!("{{container=\"{}\"", escaped(container));
             for (label, cell) in [("name", Cell::name(&reading.name)), ("unit", Cell::unit(&reading.unit))] {
@@ -34,19 +45,29 @@ impl Exposition {
             let seconds = Number::from_millis(reading.time.0);
             let [min, max] = [0, 1].map(|index| extremes.as_ref().map(|extremes| extremes[index].as_str()));
             for ((samples, (metric, _)), value) in
-                self.0.iter_mut().zip(METRICS).zip([value, Some(seconds.as_str()), min, max])
+                self.samples.iter_mut().zip(METRICS).zip([value, Some(seconds.as_str()), min, max])
             {
                 samples.extend(value.into_iter().flat_map(|value| [metric, &labels, "} ", value, "\n"]));
             }
         }
     }
 
-    pub(super) fn end(self) -> Vec<u8> {
-        let metrics = METRICS.into_iter().zip(self.0).filter(|(_, samples)| !samples.is_empty());
-        let metrics = metrics.map(|((metric, help), samples)| {
-            format!("# HELP {metric} {help}\n# TYPE {metric} gauge\n{samples}")
-        });
-        metrics.collect::<Vec<_>>().concat().into_bytes()
+    /// Returns the unsent samples once there are too many series to group them.
+    pub(super) fn take_excess(&mut self) -> Vec<u8> {
+        if self.series > GROUPED_SERIES_MAX { self.take() } else { Vec::new() }
+    }
+
+    /// Returns the unsent samples.
+    pub(super) fn take(&mut self) -> Vec<u8> {
+        let mut text = String::new();
+        let metrics = METRICS.into_iter().zip(mem::take(&mut self.samples)).zip(&mut self.is_introduced);
+        for (((metric, help), samples), is_introduced) in metrics {
+            if !samples.is_empty() && !mem::replace(is_introduced, true) {
+                text += &format!("# HELP {metric} {help}\n# TYPE {metric} gauge\n");
+            }
+            text += &samples;
+        }
+        text.into_bytes()
     }
 }
 

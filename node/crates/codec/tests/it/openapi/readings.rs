@@ -3,7 +3,7 @@
 use super::schemas::reference;
 use serde_json::{Value as Json, json};
 
-const PARAMETERS: [(&str, &str, &str); 9] = [
+const PARAMETERS: [(&str, &str, &str); 11] = [
     (
         "since",
         "string",
@@ -21,6 +21,8 @@ const PARAMETERS: [(&str, &str, &str); 9] = [
         "Time zone for the intervals of every, and for since and until, such as Europe/Berlin.",
     ),
     ("columns", "string", "Adds first, sum, consumption or increase to the aggregates, separated by commas."),
+    ("offset", "string", "Starts the intervals of every this much later, such as 6h for gas days."),
+    ("times", "string", "With local, format=excel shows the times in zone instead of UTC."),
 ];
 
 const IMPORT_PARAMETERS: [(&str, &str, &str); 15] = [

@@ -1,10 +1,10 @@
-/** The applications, each with its newest reading. Readings are requested only for the visible page. */
+/** The applications, each with its newest reading. Those that have been silent longest come first. */
 import { useMemo } from "preact/hooks";
 import type { View } from "../app";
-import { As, isRefusal, read, useAs } from "../asking";
+import { As, read, useAs } from "../asking";
 import { useLive } from "../live";
 import { Pager } from "../pager";
-import { Table, Trouble, When, count, decoded, many } from "../parts";
+import { Table, Trouble, When, count, many } from "../parts";
 import { type NewestReading, newestReadings } from "../readings/newest";
 import { RoundedValue } from "../readings/value";
 import { type Child, children } from "../resource";
@@ -12,7 +12,9 @@ import { go, to } from "../route";
 
 const PAGE_ROWS = 20;
 const LIST_REFRESH_MS = 30_000;
-const READINGS_REFRESH_MS = 10_000;
+const READINGS_REFRESH_MS = 20_000;
+/** Maximum number of applications whose readings are all requested. With more, only the visible page is. */
+const SORTED_MAX = 5_000;
 
 const collator = new Intl.Collator("en", { numeric: true });
 
@@ -24,13 +26,26 @@ export function Applications({ scl, route }: View) {
     return members.filter(({ of }) => of === "application").sort((one, other) => collator.compare(one.name, other.name));
   };
   const { data: all, error } = useLive(list, LIST_REFRESH_MS, as);
-  const found = useMemo(() => (all ?? []).filter(({ name }) => name.toLowerCase().includes(search.trim().toLowerCase())), [all, search]);
+  const isSmall = !!all && all.length <= SORTED_MAX;
+  const fleet = useLive(async signal => (isSmall ? newestReadings("+", { scl, as, signal }) : undefined), READINGS_REFRESH_MS, `${as} ${isSmall}`);
+  const isPaged = !!all && (!isSmall || (!!fleet.error && !fleet.data));
+  const found = useMemo(() => {
+    const time = ({ name }: Child) => fleet.data?.get(name)?.row.time ?? Number.MAX_SAFE_INTEGER;
+    return (all ?? []).filter(({ name }) => name.toLowerCase().includes(search.trim().toLowerCase())).sort((one, other) => time(one) - time(other));
+  }, [all, search, fleet.data]);
   const pages = Math.ceil(found.length / PAGE_ROWS);
   const page = Math.max(1, Math.min(Math.floor(Number(route.query.get("page"))) || 1, pages));
   const rows = found.slice((page - 1) * PAGE_ROWS, page * PAGE_ROWS);
-  const paths = rows.map(({ path }) => path);
-  const { data: readings } = useLive(signal => newestReadings(paths, { scl, as, signal }), READINGS_REFRESH_MS, `${as} ${paths.join(" ")}`);
-  const newest = ({ path }: Child) => readings?.get(path);
+  const names = isPaged ? rows.map(({ name }) => name) : [];
+  const readPage = async (signal: AbortSignal) => {
+    const results = new Map<string, NewestReading>();
+    for (const name of names) for (const entry of await newestReadings(name, { scl, as, signal })) results.set(...entry);
+    return results;
+  };
+  const visible = useLive(readPage, READINGS_REFRESH_MS, `${as} ${names.join("/")}`);
+  const readings = isPaged ? visible : fleet;
+  const newest = ({ name }: Child) => readings.data?.get(name);
+  const absent = <small>{readings.data ? "No readings" : readings.error ? "" : "Loading…"}</small>;
   return (
     <>
       <h1>Applications</h1>
@@ -46,11 +61,11 @@ export function Applications({ scl, route }: View) {
         {all && (
           <span class="quiet" role="status">
             {search && `${count(found.length)} of `}
-            {many(all.length, "application")}
+            {many(all.length, "application")}, {isPaged ? "by name" : "longest silent first"}
           </span>
         )}
       </p>
-      <Trouble error={error} stale={!!all} />
+      <Trouble error={error ?? readings.error} stale={!!(error ? all : readings.data)} />
       {all && (
         <div class="applications">
           <Table
@@ -58,11 +73,10 @@ export function Applications({ scl, route }: View) {
             id={({ path }) => path}
             rows={rows}
             none={search ? "No application matches." : "No applications are registered."}
-            mark={row => (hasFailed(newest(row)) ? "bad" : undefined)}
             columns={[
               { name: "Application", of: ({ name, path }) => <a href={to("tree", path)}>{name}</a>, long: true },
-              { name: "Series", of: row => <SeriesLink application={row.path} newest={newest(row)} />, long: true },
-              { name: "Newest value", of: row => <NewestValue newest={newest(row)} />, figure: true, long: true },
+              { name: "Series", of: row => <SeriesLink newest={newest(row)} />, long: true },
+              { name: "Newest value", of: row => (newest(row) ? <NewestValue newest={newest(row)} /> : absent), figure: true, long: true },
               { name: "Measured", of: row => <Age newest={newest(row)} />, figure: true },
             ]}
           />
@@ -73,23 +87,12 @@ export function Applications({ scl, route }: View) {
   );
 }
 
-const hasFailed = (newest?: NewestReading) => !!newest?.error && !isRefusal(newest.error.status);
-
-function SeriesLink({ application, newest }: { application: string; newest?: NewestReading }) {
-  const { row, container, isPartial } = newest ?? {};
-  const label = decoded(container?.slice(`${application}/containers/`.length).replaceAll("/subcontainers/", "/") ?? "");
-  return (
-    <>
-      {container && <a href={to("tree", container)}>{row?.name ? `${label}: ${row.name}` : label}</a>}
-      {isPartial && <small> Not all containers were read.</small>}
-    </>
-  );
+function SeriesLink({ newest }: { newest?: NewestReading }) {
+  if (!newest) return null;
+  const { row, container, label } = newest;
+  return <a href={to("tree", container)}>{row.name ? `${label}: ${row.name}` : label}</a>;
 }
 
-function NewestValue({ newest }: { newest?: NewestReading }) {
-  if (!newest) return <small>Loading…</small>;
-  if (newest.error) return <small>{hasFailed(newest) ? newest.error.message : "Not accessible"}</small>;
-  return newest.row ? <RoundedValue row={newest.row} /> : <small>No readings</small>;
-}
+const NewestValue = ({ newest }: { newest?: NewestReading }) => (newest ? <RoundedValue row={newest.row} /> : null);
 
-const Age = ({ newest }: { newest?: NewestReading }) => (newest?.row ? <When at={newest.row.time} /> : null);
+const Age = ({ newest }: { newest?: NewestReading }) => (newest ? <When at={newest.row.time} /> : null);

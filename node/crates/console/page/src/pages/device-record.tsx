@@ -120,17 +120,19 @@ export function BlockButton({ of: { name, state }, scl, done }: { of: DeviceReco
 
 /** Shows the newest reading of a device that is an application, and the values that it has published on the topic `reported`. */
 export function Values({ of: record, path, as, scl }: { of?: DeviceRecord | null; path: string; as: string; scl: View["scl"] }) {
-  const { data: newest } = useLive(async signal => (await newestReadings([path], { scl, as, signal })).get(path), 10_000, `${path} ${as}`);
+  const name = decodeURIComponent(path.slice(path.lastIndexOf("/") + 1));
+  const { data, error } = useLive(signal => newestReadings(name, { scl, as, signal }), 10_000, `${path} ${as}`);
+  const newest = data?.get(name);
   return (
     <>
       <h2>Values</h2>
-      <Trouble error={newest?.error} />
-      {newest?.row && newest.container ? (
+      <Trouble error={error} />
+      {newest ? (
         <p class="reading">
           <a href={to("tree", newest.container)}>Newest reading</a>: <bdi>{newest.row.name}</bdi> <RoundedValue row={newest.row} />, <When at={newest.row.time} />
         </p>
       ) : (
-        newest && !newest.error && <p class="none">No readings.</p>
+        data && <p class="none">No readings.</p>
       )}
       {record?.reported && (
         <Table

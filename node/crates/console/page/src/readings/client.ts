@@ -22,6 +22,8 @@ export interface Series {
 /** A reading, or the summary of an interval. */
 export interface Row extends Series, Partial<Record<"min" | "max" | "mean" | "sum" | "consumption" | "increase" | "resets" | "count", Digits>> {
   time: number;
+  /** Only in a query for many containers. */
+  container?: string;
   value?: Digits | string | boolean;
   estimated?: boolean;
 }

@@ -1,24 +1,16 @@
-/** Finds the newest reading of applications by querying their containers. */
-import type { Refused } from "../api";
+/** Finds the newest reading of applications with queries for many containers. */
 import type { View } from "../app";
-import { find, isRefusal, read } from "../asking";
 import { type Row, fetchRows } from "./client";
 import { headline } from "./headline";
-import { type Resource, children } from "../resource";
 
-/** Browsers open six connections to a host, and other views of the console need some of them. */
-const CONCURRENCY = 4;
-/** Maximum number of containers that are queried for one application. */
-const CONTAINERS_MAX = 20;
-/** Number of readings that show which series of a container changes. */
-const RECENT_ROWS = 100;
+/** The newest values of each name show which series of a container changes. */
+const RECENT = { newest: "3", within: "1d" };
 
 export interface NewestReading {
-  row?: Row;
-  container?: string;
-  /** True if some containers were not queried or are not accessible. */
-  isPartial?: boolean;
-  error?: Refused;
+  row: Row;
+  /** The path of the container, and its name within the application. */
+  container: string;
+  label: string;
 }
 
 interface Reader {
@@ -27,35 +19,22 @@ interface Reader {
   signal: AbortSignal;
 }
 
-/** Returns the newest reading of each application by its path. A failure affects only its own application. */
-export async function newestReadings(applications: string[], reader: Reader): Promise<Map<string, NewestReading>> {
-  const results = new Map<string, NewestReading>();
-  const queue = applications.values();
-  const work = async () => {
-    for (const path of queue) {
-      reader.signal.throwIfAborted();
-      results.set(path, await newestReading(path, reader).catch((error: Refused) => ({ error })));
-    }
-  };
-  await Promise.all(Array.from({ length: CONCURRENCY }, work));
-  return results;
-}
-
-async function newestReading(application: string, { scl, as, signal }: Reader): Promise<NewestReading> {
-  const members = (collection?: Resource) => (collection ? children(collection, scl) : []).filter(({ of }) => of === "container" || of === "locationContainer").map(({ path }) => path);
-  const containers = members(await read(`${application}/containers`, as, signal));
-  const result: NewestReading = {};
-  // The loop also visits the subcontainers that it appends.
-  for (const [index, container] of containers.entries()) {
-    if (index === CONTAINERS_MAX) return { ...result, isPartial: true };
-    try {
-      const row = headline((await fetchRows({ container, as }, { newest: `${RECENT_ROWS}` }, signal)).rows);
-      if (row && row.time > (result.row?.time ?? -Infinity)) Object.assign(result, { row, container });
-    } catch (error) {
-      if (!isRefusal((error as Refused).status)) throw error;
-      result.isPartial = true;
-    }
-    containers.push(...members(await find(`${container}/subcontainers`, as, signal)).slice(0, CONTAINERS_MAX));
+/** Returns the newest reading of each application that has one, by its name. `application` is a name, or "+" for all. */
+export async function newestReadings(application: string, { scl, as, signal }: Reader): Promise<Map<string, NewestReading>> {
+  const { rows } = await fetchRows({ container: scl.base, as }, { container: `${application}/#`, ...RECENT }, signal);
+  const containers = new Map<string, Row[]>();
+  for (const row of rows) {
+    const label = row.container ?? "";
+    if (!containers.get(label)?.push(row)) containers.set(label, [row]);
   }
-  return result;
+  const results = new Map<string, NewestReading>();
+  for (const [label, own] of containers) {
+    // The label of a container outside an application starts with a slash.
+    const [name, ...levels] = label.split("/");
+    const row = headline(own.sort((one, other) => other.time - one.time));
+    if (!name || !row || row.time <= (results.get(name)?.row.time ?? -Infinity)) continue;
+    const container = `${scl.base}/applications/${encodeURIComponent(name)}/containers/${levels.map(encodeURIComponent).join("/subcontainers/")}`;
+    results.set(name, { row, container, label: levels.join("/") });
+  }
+  return results;
 }

@@ -11,7 +11,7 @@ mod scope;
 
 use super::{Forwarder, fetch_page, listing_error, memory::QueryMemory, run_step};
 use banyan_client::Client;
-use banyan_codec::internal::Footprint;
+use banyan_codec::internal::{Footprint, GROUPED_SERIES_MAX};
 use banyan_codec::readings::FleetRows;
 use banyan_http::{
     Handler,
@@ -89,10 +89,14 @@ pub(in crate::cluster) async fn read(
     let query = Query::open(forwarder, &entity, &scope, selection).await?;
     // As long as nothing is sent, an error is the status of the response.
     let (mut part, mut query) = query.next_part(FIRST_PART_ROWS).await?;
+    let row_count = |part: &[FleetRows]| part.iter().map(FleetRows::count).sum::<usize>();
+    let mut count = row_count(&part);
     let mut first = vec![part];
-    while is_buffered && !query.is_complete {
+    // The writer holds back as many gauges, so their memory must be charged.
+    while is_buffered && !query.is_complete && count <= GROUPED_SERIES_MAX {
         query.buffered_bytes += first.last().map_or(0, |part| part.footprint());
         (part, query) = query.next_part(PART_ROWS).await?;
+        count += row_count(&part);
         first.push(part);
     }
     let rest = stream::try_unfold((query, scope, permit), |(query, scope, permit)| async move {
@@ -164,7 +168,7 @@ impl Query {
             } else if let Some(fetched) = self.pages.next().await? {
                 match fetched {
                     Fetched::Container(container) => self.rows.open(container),
-                    Fetched::Combined(result) => self.rows.add_partial(result)?,
+                    Fetched::Partial(result) => self.rows.add_partial(result, &mut part)?,
                 }
             } else if let Some(rows) = self.rows.next_combined(PART_ROWS) {
                 count += rows.count();

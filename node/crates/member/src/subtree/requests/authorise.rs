@@ -401,6 +401,36 @@ pub(crate) fn sight_in(
     }
 }
 
+/// Like [`sight`] for READ, but a resource counts as visible if the decision needs another SCL.
+pub(super) fn possible_read(
+    shard: &Inner,
+    view: &View<'_>,
+    governing: &GoverningRight,
+    entity: &Entity,
+    leases: &Leases,
+) -> Result<Visibility, ViewError> {
+    let mut is_remote = false;
+    let mut find_local = |asked: HolderLookup<'_>| match asked {
+        HolderLookup::At(uri) if entity_path(&shard.scl, uri).is_none() => {
+            is_remote = true;
+            Ok(None)
+        }
+        _ => find(shard, view, asked, leases, &mut Vec::new()),
+    };
+    let requester = (entity, &Circumstances { now: Some(clock::now()), ..Circumstances::default() });
+    let resolved = governing.access_right_uri().map_or(Ok(None), |uri| find_local(HolderLookup::At(uri)));
+    let is_granted = resolved.and_then(|right| {
+        let decision =
+            access::judge_in(&shard.scl, governing, right.as_deref(), requester, Flag::Read, &mut find_local);
+        Ok(decision?.outcome.is_ok())
+    });
+    match is_granted {
+        Ok(is_granted) => Ok(if is_granted || is_remote { Visibility::Visible } else { Visibility::Hidden }),
+        Err(Lookup::Missing(source)) => Ok(Visibility::Missing(source)),
+        Err(Lookup::Failed(error)) => Err(error),
+    }
+}
+
 /// Looks up the root collection that `governing` depends on, if any. Returns the resulting rule and the accessRight
 /// that it names.
 fn resolve(

@@ -2,6 +2,7 @@
 
 use super::{
     authorise::{self, Leases, RemoteResources, Visibility},
+    reader_filter::ReaderFilter,
     scan_permission::{CheckStep, Grantee, ScanPermission},
 };
 use crate::subtree::{
@@ -20,7 +21,7 @@ use banyan_model::{
     tree::Tree,
 };
 use banyan_proto::{release::LaterFeature, v1};
-use banyan_series::{Container, PageSource, PartialCombiner, hashes};
+use banyan_series::{Container, Evaluated, Evaluator, PageSource, hashes};
 use futures_util::future::BoxFuture;
 use prost::Message;
 use std::{
@@ -33,8 +34,8 @@ use std::{
 const PAGE_BYTES: usize = 512 << 10;
 /// Time after which a page is sent although it is not full, so that the node does not count as unresponsive.
 const PAGE_TIME: Duration = Duration::from_millis(200);
-/// Time after which the node stops combining one container, and leaves it to the edge.
-const COMBINING_TIME: Duration = Duration::from_millis(1_500);
+/// Time after which the node stops evaluating one container, and leaves it to the edge.
+const EVALUATION_TIME: Duration = Duration::from_millis(1_500);
 /// Number of deletions that are skipped to find a container's newest batch. With more, `within` does not limit the search.
 const DELETIONS_MAX: u32 = 64;
 
@@ -51,7 +52,7 @@ struct PageReader<'a> {
     names: Vec<NameHash>,
     containers: Vec<v1::FleetContainer>,
     bytes: usize,
-    combiner: Option<PartialCombiner>,
+    evaluator: Option<Evaluator>,
 }
 
 /// Reads the further pages of containers whose permissions have been checked.
@@ -92,11 +93,7 @@ impl ShardHandle {
             shard: self,
             scope,
             names: hashes(&query.names),
-            combiner: PartialCombiner::new(
-                &query,
-                Arc::new(LocalPages(self.clone())),
-                Scl::clone(self.scl()),
-            ),
+            evaluator: Evaluator::new(&query, Arc::new(LocalPages(self.clone())), Scl::clone(self.scl())),
             entity: Entity(std::mem::take(&mut query.entity)),
             first: from.slot,
             last: self.slots().last.min(Slot(query.last_slot)),
@@ -110,7 +107,7 @@ impl ShardHandle {
         Ok(v1::FleetPage {
             containers: reader.containers,
             next,
-            combined: reader.combiner.and_then(PartialCombiner::finish),
+            partial: reader.evaluator.and_then(Evaluator::finish),
         })
     }
 
@@ -158,8 +155,16 @@ impl PageReader<'_> {
         {
             return Ok(Some(Position::after(container.clone(), sequence)));
         }
+        let mut filter = ReaderFilter::new(self.shard, &self.entity, &self.scope, self.deadline);
         loop {
+            let skipped = match &mut filter {
+                Some(filter) => filter.skip(&from, self.last).await?,
+                None => None,
+            };
             let (containers, next) = self.read(|view| {
+                if let Some(end) = skipped {
+                    return Ok((Vec::new(), end.position(self.last)));
+                }
                 // The containers of a deleted tree may not have their tombstones yet.
                 view.show_deleted(self.scope.visits_tombstones);
                 self.scope.step(&Tree::new(view, self.shard.scl()), &from, self.last)
@@ -167,7 +172,7 @@ impl PageReader<'_> {
             for container in containers {
                 let sequence = self.add(&container, 0).await?;
                 let is_full =
-                    self.bytes >= PAGE_BYTES || self.combiner.as_ref().is_some_and(PartialCombiner::is_full);
+                    self.bytes >= PAGE_BYTES || self.evaluator.as_ref().is_some_and(Evaluator::is_full);
                 if sequence.is_some() || is_full || started.elapsed() > PAGE_TIME {
                     return Ok(Some(Position::after(container, sequence.unwrap_or(0))));
                 }
@@ -184,6 +189,7 @@ impl PageReader<'_> {
 
     /// Adds what the entity may read at a path. Returns the sequence number at which an arrival window continues.
     async fn add(&mut self, container: &Path, sequence: u64) -> Result<Option<u64>, ShardError> {
+        self.shard.inner.examined_containers.inc();
         let (mut found, next) = self.instances(container, sequence).await?;
         // The tombstone is read last, because the container can be deleted at any moment.
         if let Some(window) = self.query.arrived
@@ -199,7 +205,10 @@ impl PageReader<'_> {
         }
         let has_events =
             found.has_gap || found.is_undecided || found.lost.is_some() || found.removed_ms.is_some();
-        if has_events || found.page.as_ref().is_some_and(|page| !page.instances.is_empty()) {
+        if has_events
+            || !found.totals.is_empty()
+            || found.page.as_ref().is_some_and(|page| !page.instances.is_empty())
+        {
             found.path = Some(container.into());
             self.bytes += found.encoded_len();
             self.containers.push(found);
@@ -224,7 +233,7 @@ impl PageReader<'_> {
             }
         }
         let Some(window) = self.query.arrived else {
-            return Ok((self.combine_or_read(container).await?, None));
+            return Ok((self.evaluate_or_read(container).await?, None));
         };
         self.read(|view| {
             let tree = Tree::new(view, self.shard.scl());
@@ -235,17 +244,18 @@ impl PageReader<'_> {
         })
     }
 
-    /// Returns the first page of a container, unless all its readings are added to the combined rows.
-    async fn combine_or_read(&mut self, container: &Path) -> Result<v1::FleetContainer, ShardError> {
+    /// Returns the first page of a container, unless the node can evaluate all its readings.
+    async fn evaluate_or_read(&mut self, container: &Path) -> Result<v1::FleetContainer, ShardError> {
         let found = self.first_page(container)?;
-        let Some(combiner) = self.combiner.as_mut().filter(|_| !found.page.instances.is_empty()) else {
+        let Some(evaluator) = self.evaluator.as_mut().filter(|_| !found.page.instances.is_empty()) else {
             return Ok(found.into());
         };
         let started = Instant::now();
-        if combiner.add(found, || started.elapsed() > COMBINING_TIME).await {
-            return Ok(v1::FleetContainer::default());
+        match evaluator.add(found, || started.elapsed() > EVALUATION_TIME).await {
+            Evaluated::Added => Ok(v1::FleetContainer::default()),
+            Evaluated::Totals(totals) => Ok(Container { totals, ..Container::default() }.into()),
+            Evaluated::Abandoned => self.first_page(container).map(Into::into),
         }
-        self.first_page(container).map(Into::into)
     }
 
     fn first_page(&self, container: &Path) -> Result<Container, ShardError> {

@@ -10,9 +10,15 @@
 //! request merely costs a second proposal, which `apply` deduplicates.
 
 use super::{
-    cache_budget::CacheBudget, deleted_trees::MarkerFilter, instance_cache::InstanceCache,
-    record_cache::RecordCache, reply_cache::ReplyCache, subscription_lists::SubscriptionLists,
-    summary_cache::SummaryCache, view::model_bytes,
+    cache_budget::CacheBudget,
+    deleted_trees::MarkerFilter,
+    instance_cache::InstanceCache,
+    reader_cache::{Rank, ReaderCache, ReaderRange},
+    record_cache::RecordCache,
+    reply_cache::ReplyCache,
+    subscription_lists::SubscriptionLists,
+    summary_cache::SummaryCache,
+    view::model_bytes,
 };
 use banyan_broker::search::{Levels, RangeSummary, Summaries};
 use banyan_model::record::Record;
@@ -53,6 +59,7 @@ struct State {
     /// Keys that are being changed, and their new values.
     shut: HashMap<Vec<u8>, (CachedRecord, usize)>,
     summaries: SummaryCache,
+    readers: ReaderCache,
     replies: ReplyCache,
     changing: Vec<(u64, u64, bool)>,
 }
@@ -76,9 +83,13 @@ impl ReadCache {
         let subscriptions = self.subscriptions.bytes();
         let replies = self.state.lock().replies.evictable_bytes();
         let summaries = self.state.lock().summaries.bytes();
-        let excess =
-            (records + instances + subscriptions + replies + summaries).saturating_sub(share).min(bytes);
-        if summaries > records.max(instances).max(subscriptions).max(replies) {
+        let readers = self.state.lock().readers.bytes();
+        let excess = (records + instances + subscriptions + replies + summaries + readers)
+            .saturating_sub(share)
+            .min(bytes);
+        if readers > records.max(instances).max(subscriptions).max(replies).max(summaries) {
+            self.state.lock().readers.shrink_to(readers.saturating_sub(excess));
+        } else if summaries > records.max(instances).max(subscriptions).max(replies) {
             self.state.lock().summaries.shrink_to(summaries.saturating_sub(excess));
         } else if excess > 0 && replies > records.max(instances).max(subscriptions) {
             self.state.lock().replies.evict();
@@ -115,11 +126,22 @@ impl ReadCache {
         self.state.lock().replies.put(session, replies);
     }
 
+    /// Returns the first range of containers with known readers that ends after a point.
+    pub(crate) fn next_readers(&self, after: &Rank) -> Option<Arc<ReaderRange>> {
+        self.state.lock().readers.next(after).cloned()
+    }
+
+    /// Caches the readers that a live view has read.
+    pub(crate) fn learn_readers(&self, range: &Arc<ReaderRange>) {
+        self.state.lock().readers.offer(range);
+    }
+
     /// Excludes data that is about to change.
     pub(crate) fn shut(&self, touched: ChangedData) {
         let mut state = self.state.lock();
         for (key, record, stored_bytes) in touched.records {
             state.summaries.forget(model_bytes(&key));
+            state.readers.forget(&key);
             // Cache the new value only if the old one was cached; otherwise it may never be read.
             let is_wanted = matches!(state.records.take(&key), Some(Some(_)));
             state.shut.insert(key, (record.filter(|_| is_wanted), stored_bytes));
@@ -137,6 +159,7 @@ impl ReadCache {
                 state.records.put(key, record, stored_bytes);
             }
         }
+        state.readers.is_changing = false;
         let State { replies, changing, .. } = &mut *state;
         replies.change(changing.drain(..));
     }
@@ -171,6 +194,7 @@ impl State {
             records: RecordCache::new(budget),
             shut: HashMap::new(),
             summaries: SummaryCache::new(budget),
+            readers: ReaderCache::new(budget),
             replies: ReplyCache::new(budget),
             changing: Vec::new(),
         }

@@ -1,4 +1,4 @@
-//! Fetches the containers of a query from one shard after another, or from several if the nodes combine them.
+//! Fetches the containers of a query from one shard after another, or from several if the nodes evaluate them.
 
 use super::Requester;
 use banyan_client::RequestError;
@@ -9,7 +9,7 @@ use banyan_model::{
     readings::{ReadingsOrder, ReadingsQuery},
 };
 use banyan_proto::{convert::ConversionError, v1};
-use banyan_series::{Container, combining_query};
+use banyan_series::{Container, delegate};
 use prost::Message as _;
 use std::collections::VecDeque;
 use tokio::{task::JoinSet, time::Instant};
@@ -21,14 +21,14 @@ const FIRST_PAGE_BYTES: u32 = 256 << 10;
 /// Size of a first page of which only the start may be needed, in bytes.
 const MARGIN_BYTES: u32 = 16 << 10;
 
-/// Number of shards that combine containers for one query at the same time.
+/// Number of shards that evaluate containers for one query at the same time.
 const SHARDS_AT_ONCE: usize = 6;
 
 #[allow(clippy::large_enum_variant, reason = "it is consumed immediately")]
 pub(super) enum Fetched {
     Container(Container),
-    /// Containers that a node has combined.
-    Combined(v1::PartialResult),
+    /// Containers that a node has combined or aggregated.
+    Partial(v1::PartialResult),
 }
 
 /// A position, and the last slot that is read from there.
@@ -43,7 +43,7 @@ pub(super) struct Pages {
     /// The ranges of slots that have no request. Each has at most one, so a single range is read in order.
     unread: VecDeque<Cursor>,
     requests: JoinSet<(Result<v1::FleetPage, RequestError>, u64)>,
-    combined: Option<v1::PartialResult>,
+    partial: Option<v1::PartialResult>,
     fetched: VecDeque<v1::FleetContainer>,
     /// The size of the pages in memory, in bytes.
     pub(super) page_bytes: usize,
@@ -65,7 +65,6 @@ impl Pages {
             measured: Some((&oldest_first).into()),
             reports_undecided: true,
             names: selection.readings.names.clone(),
-            combining: combining_query(&selection.readings, &selection.rows),
             ..v1::FleetQuery::default()
         };
         let mut select_newest = |count: u32, within_ms: Option<u64>| {
@@ -103,14 +102,14 @@ impl Pages {
                 query.arrived = Some(v1::ArrivalWindow { since_ms: window.start.0, until_ms: window.end.0 })
             }
         }
-        let unread = ranges(&requester, query.combining.is_some());
+        let unread = ranges(&requester, delegate(selection, &mut query));
         Pages {
             requester,
             query,
             roots,
             unread,
             requests: JoinSet::new(),
-            combined: None,
+            partial: None,
             fetched: VecDeque::new(),
             page_bytes: 0,
             skips_unreachable: banyan_http::internal::skips_unreachable(selection),
@@ -119,7 +118,7 @@ impl Pages {
 
     /// Returns true if there is a further container with selected instances.
     pub(super) async fn has_next(&mut self) -> Result<bool, ResponsePrimitive> {
-        while self.fetched.is_empty() && self.combined.is_none() {
+        while self.fetched.is_empty() && self.partial.is_none() {
             self.send_requests();
             let Some(response) = self.requests.join_next().await else { return Ok(false) };
             let (page, last_slot) =
@@ -140,15 +139,15 @@ impl Pages {
             if let Some(next) = page.next.filter(|next| next.slot <= last_slot) {
                 self.unread.push_front((next, last_slot));
             }
-            (self.fetched, self.combined) = (page.containers.into(), page.combined);
+            (self.fetched, self.partial) = (page.containers.into(), page.partial);
         }
         Ok(true)
     }
 
     pub(super) async fn next(&mut self) -> Result<Option<Fetched>, ResponsePrimitive> {
         self.has_next().await?;
-        if let Some(combined) = self.combined.take() {
-            return Ok(Some(Fetched::Combined(combined)));
+        if let Some(partial) = self.partial.take() {
+            return Ok(Some(Fetched::Partial(partial)));
         }
         let container = self.fetched.pop_front().map(Container::try_from).transpose();
         Ok(container.map_err(|error: ConversionError| failure(&error.into()))?.map(Fetched::Container))
