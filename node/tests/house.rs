@@ -32,7 +32,7 @@ const CRATES: &[(&str, &str)] = &[
     ("node/crates/raft", "storage proto model"),
     ("node/crates/net", "metrics model"),
     ("node/crates/http", "net codec influxql model program"),
-    ("node/crates/series", "http codec model proto"),
+    ("node/crates/series", "http codec influxql model proto"),
     ("node/crates/console", "http net client management model program proto"),
     ("node/crates/ctl", "http net backup client codec management model program proto registry"),
     ("node/crates/data", "http net backup codec model program"),

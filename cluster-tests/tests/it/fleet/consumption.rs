@@ -56,7 +56,10 @@ fn consumption_uses_the_readings_around_its_period() {
             let sheet = ok(&cluster, "GET", &path, "").await;
             let rows: Vec<&str> = sheet.lines().collect();
             assert!(rows.len() == 2 && rows[0].contains("time (Europe/Berlin),"), "{sheet}");
-            assert!(rows[1].starts_with("2026-01-10 06:00:00,") && rows[1].ends_with(",10,true"), "{sheet}");
+            assert!(
+                rows[1].starts_with("2026-01-10 06:00:00,") && rows[1].ends_with(",10.000,true"),
+                "{sheet}"
+            );
         }
 
         for (from, path, status, reason) in [

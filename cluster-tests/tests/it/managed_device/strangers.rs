@@ -157,6 +157,7 @@ fn a_device_that_cannot_authenticate_is_logged_and_listed() {
         let log = edge.process.as_ref().expect("it runs").log();
         let messages = ["device rejected", "rejected a device", "device authentication failed"];
         assert_eq!(messages.map(|message| log.matches(message).count()), [2, 0, 0], "{log}");
+        registered(&cluster, "a").await;
         device("a", Quirks::default()).session(["0 BOOTSTRAP"]).await.expect("it has got its password");
         listed(&cluster, |list| !list.contains("does not authenticate")).await;
     });

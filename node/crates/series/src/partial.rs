@@ -70,7 +70,7 @@ pub struct Evaluator {
 enum Collected {
     /// The rows of the current container.
     Totals(Vec<Totals>, usize),
-    Combined(FleetTotals),
+    Combined(Box<FleetTotals>),
     Statement(Box<PartialExecution>),
 }
 
@@ -203,7 +203,11 @@ fn summaries(query: &v1::Summarizing, names: &[String]) -> Option<(Selection, Ro
     };
     let combination = Combination::parse(combination)?;
     let totals = FleetTotals::new(combination, interval);
-    Some((readings, RowSelection::Combined { interval, columns, combination }, Collected::Combined(totals)))
+    Some((
+        readings,
+        RowSelection::Combined { interval, columns, combination },
+        Collected::Combined(totals.into()),
+    ))
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use crate::subtree::{
 };
 use banyan_model::{
     Entity, Path,
-    access::GoverningRight,
+    access::{self, DefaultRight, Flag, GoverningRight},
     admit,
     internal::{ReaderId, Readers, visits_everything},
     path::Slot,
@@ -42,7 +42,9 @@ impl<'a> ReaderFilter<'a> {
         scope: &Scope,
         deadline: Instant,
     ) -> Option<Self> {
-        (entity.0 != shard.scl().base && visits_everything(scope)).then(|| {
+        let of_nobody = GoverningRight::Default(DefaultRight::nobody());
+        let needs_right = access::decide(shard.scl(), &of_nobody, None, entity, Flag::Read).is_err();
+        (needs_right && visits_everything(scope)).then(|| {
             let mut everything = Scope::new(vec![Path::scl_base()], None, Vec::new());
             everything.visits_tombstones = true;
             let id = ReaderId::of(shard.scl(), entity);
