@@ -17,10 +17,12 @@ async function listUnits(page: Page, length: number): Promise<string[]> {
   return queries;
 }
 
-test("of 6,000 applications, only the visible page is queried", async ({ page }) => {
+test("of 6,000 applications, only the visible page is queried, and a failure affects only its row", async ({ page }) => {
+  await page.route(/container=unit-3%2F/, route => route.fulfill({ status: 503, body: "a shard did not respond" }));
   const queries = await listUnits(page, 6000);
   const rows = page.getByRole("table", { name: "Applications" }).locator("tbody tr");
   await expect(rows.last()).toContainText("No readings");
+  await expect(rows.nth(3)).toContainText("a shard did not respond");
   await expect(page.getByText("6,000 applications, by name")).toBeVisible();
   expect([...new Set(queries)]).toEqual(Array.from({ length: 20 }, (_, index) => `unit-${index}/#`));
   await page.unrouteAll({ behavior: "wait" });

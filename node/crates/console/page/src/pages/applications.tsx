@@ -1,5 +1,6 @@
 /** The applications, each with its newest reading. Those that have been silent longest come first. */
 import { useMemo } from "preact/hooks";
+import type { Refused } from "../api";
 import type { View } from "../app";
 import { As, read, useAs } from "../asking";
 import { useLive } from "../live";
@@ -39,13 +40,22 @@ export function Applications({ scl, route }: View) {
   const names = isPaged ? rows.map(({ name }) => name) : [];
   const readPage = async (signal: AbortSignal) => {
     const results = new Map<string, NewestReading>();
-    for (const name of names) for (const entry of await newestReadings(name, { scl, as, signal })) results.set(...entry);
-    return results;
+    const failures = new Map<string, Refused>();
+    for (const name of names) {
+      try {
+        for (const entry of await newestReadings(name, { scl, as, signal })) results.set(...entry);
+      } catch (error) {
+        signal.throwIfAborted();
+        failures.set(name, error as Refused);
+      }
+    }
+    return { results, failures };
   };
   const visible = useLive(readPage, READINGS_REFRESH_MS, `${as} ${names.join("/")}`);
-  const readings = isPaged ? visible : fleet;
-  const newest = ({ name }: Child) => readings.data?.get(name);
-  const absent = <small>{readings.data ? "No readings" : readings.error ? "" : "Loading…"}</small>;
+  const readings = isPaged ? visible.data?.results : fleet.data;
+  const newest = ({ name }: Child) => readings?.get(name);
+  const failure = ({ name }: Child) => visible.data?.failures.get(name);
+  const absent = (row: Child) => <small>{failure(row)?.message ?? (readings ? "No readings" : "Loading…")}</small>;
   return (
     <>
       <h1>Applications</h1>
@@ -65,7 +75,7 @@ export function Applications({ scl, route }: View) {
           </span>
         )}
       </p>
-      <Trouble error={error ?? readings.error} stale={!!(error ? all : readings.data)} />
+      <Trouble error={error ?? (isPaged ? undefined : fleet.error)} stale={!!all} />
       {all && (
         <div class="applications">
           <Table
@@ -73,10 +83,11 @@ export function Applications({ scl, route }: View) {
             id={({ path }) => path}
             rows={rows}
             none={search ? "No application matches." : "No applications are registered."}
+            mark={row => (failure(row) ? "bad" : undefined)}
             columns={[
               { name: "Application", of: ({ name, path }) => <a href={to("tree", path)}>{name}</a>, long: true },
               { name: "Series", of: row => <SeriesLink newest={newest(row)} />, long: true },
-              { name: "Newest value", of: row => (newest(row) ? <NewestValue newest={newest(row)} /> : absent), figure: true, long: true },
+              { name: "Newest value", of: row => (newest(row) ? <NewestValue newest={newest(row)} /> : absent(row)), figure: true, long: true },
               { name: "Measured", of: row => <Age newest={newest(row)} />, figure: true },
             ]}
           />

@@ -56,9 +56,10 @@ impl Rank {
     /// Returns the position after this point, unless it is beyond the slot `last`.
     pub(crate) fn position(&self, last: Slot) -> Option<Position> {
         let slot = u64::try_from(self.slot).ok().filter(|slot| *slot <= last.0)?;
-        Some(match self.segments.is_empty() {
-            true => Position::start(Slot(slot)),
-            false => Position::after(Path::from_segments(self.segments.clone()), 0),
+        Some(if self.segments.is_empty() {
+            Position::start(Slot(slot))
+        } else {
+            Position::after(Path::from_segments(self.segments.clone()), 0)
         })
     }
 }
