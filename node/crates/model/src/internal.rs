@@ -81,6 +81,11 @@ pub fn state_depth(key: &[u8]) -> Option<usize> {
     crate::key::Key::state_depth(key)
 }
 
+/// Sets the searchStrings of the instance that a message becomes.
+pub fn set_search_strings(message: &mut crate::apply::NewMessage, search_strings: Vec<String>) {
+    message.search_strings = search_strings;
+}
+
 /// Marks a new instance so that it is stored with this readings type. Call it only if the log uses the feature `mqtt-broker`.
 pub fn mark_readings_type(instance: &mut crate::Representation, readings_type: String) {
     crate::forwarded::mark_readings_type(instance, readings_type);

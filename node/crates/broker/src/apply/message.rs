@@ -6,8 +6,8 @@
 use super::{Applied, Context, rejection, result};
 use crate::records::{self, WRITER};
 use banyan_model::{
-    Content, Path, StatusCode, TreeView, apply::NewMessage, envelope::Annotations, key::Key,
-    value::ContentForm,
+    Content, Path, StatusCode, TreeView, apply::NewMessage, envelope::Annotations,
+    internal::set_search_strings, key::Key, value::ContentForm,
 };
 use banyan_proto::v1::{self, BrokerStatus};
 use bytes::Bytes;
@@ -49,7 +49,7 @@ impl<V: TreeView> Context<'_, V> {
         message.span = publish.span.and_then(|span| span.try_into().ok());
         message.is_retained = publish.is_retained;
         message.annotations = Annotations::new(Some(publish.envelope), publish.readings_type);
-        message.search_strings = publish.search_strings;
+        set_search_strings(&mut message, publish.search_strings);
         message.names = publish.names.map(Into::into).unwrap_or_default();
         match self.tree.append(container, message)? {
             Ok(sequence) => {

@@ -18,7 +18,7 @@ async function listUnits(page: Page, length: number): Promise<string[]> {
 }
 
 test("of 6,000 applications, only the visible page is queried, and a failure affects only its row", async ({ page }) => {
-  await page.route(/container=unit-3%2F/, route => route.fulfill({ status: 503, body: "a shard did not respond" }));
+  await page.route(/container=unit-3%2F/, route => route.fulfill({ status: 503, json: { errorInfo: { additionalInfo: "a shard did not respond" } } }));
   const queries = await listUnits(page, 6000);
   const rows = page.getByRole("table", { name: "Applications" }).locator("tbody tr");
   await expect(rows.last()).toContainText("No readings");

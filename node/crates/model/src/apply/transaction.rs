@@ -34,7 +34,7 @@ pub struct NewMessage {
     /// The names of the readings.
     pub names: NameSet,
     /// The searchStrings of the instance.
-    pub search_strings: Vec<String>,
+    pub(crate) search_strings: Vec<String>,
 }
 
 impl NewMessage {
