@@ -270,7 +270,7 @@ mod tests {
         let mut table = Table { zone: TimeZone::parse("Europe/Berlin"), ..Table::default() };
         let rows = ["2025-12-31T23:00:00Z", "2026-06-30T22:00:00.500Z"]
             .map(|time| row(&format!(r#"{{"time":"{time}"}}"#)));
-        assert_eq!(table.page(&rows), "TIME\n2026-01-01T00:00:00+01:00\n2026-07-01T00:00:00.500+02:00\n");
+        assert_eq!(table.page(&rows), "TIME\n2026-01-01T00:00:00+01:00\n2026-07-01T00:00:00.5+02:00\n");
     }
 
     #[test]
