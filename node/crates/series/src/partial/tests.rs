@@ -8,14 +8,14 @@ use banyan_model::{
 };
 use futures_util::future::BoxFuture;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 
 const HOUR: i64 = 3_600_000;
 /// 2026-03-27T00:00:00Z, two days before the clocks change in Berlin.
 const START: i64 = 1_774_569_600_000;
 const PAGE_INSTANCES: usize = 7;
 
-struct Fleet(HashMap<Path, Vec<MeasuredInstance>>);
+struct Fleet(BTreeMap<Path, Vec<MeasuredInstance>>);
 
 impl Fleet {
     fn generate(rng: &mut StdRng) -> Fleet {
@@ -126,11 +126,17 @@ async fn evaluate(
     part
 }
 
-/// Rounds the numbers in a response. The last digits of a floating-point sum depend on the order of its terms.
-fn rounded(response: &str) -> Vec<String> {
-    let round =
-        |cell: &str| cell.parse::<f64>().map_or_else(|_| cell.to_owned(), |number| format!("{number:.5}"));
-    response.split([',', '\n', '[', ']']).map(round).collect()
+/// Compares the cells of two responses. The last digits of a floating-point sum depend on the order of its terms.
+fn assert_same(actual: &str, expected: &str, seed: u64) {
+    let [actual, expected] =
+        [actual, expected].map(|text| text.split([',', '\n', '[', ']']).collect::<Vec<_>>());
+    assert!(expected.len() >= 10, "seed {seed}: {expected:?}");
+    assert_eq!(actual.len(), expected.len(), "seed {seed}");
+    for (one, other) in actual.into_iter().zip(expected) {
+        let numbers = one.parse::<f64>().ok().zip(other.parse::<f64>().ok());
+        let is_close = numbers.is_some_and(|(one, other)| (one - other).abs() < 1e-7);
+        assert!(one == other || is_close, "seed {seed}: {one} instead of {other}");
+    }
 }
 
 #[tokio::test]
@@ -154,12 +160,10 @@ async fn summaries_do_not_depend_on_which_node_or_edge_evaluates_a_container() {
         let query = v1::FleetQuery { summarizing: summarizing(&readings, &rows), ..Default::default() };
         let response = async |rng| {
             let rows = evaluate(&fleet, &query, (&readings, &rows), rng).await;
-            rounded(&String::from_utf8(FleetWriter::new(Format::Csv, &layout).write(&rows)).unwrap())
+            String::from_utf8(FleetWriter::new(Format::Csv, &layout).write(&rows)).unwrap()
         };
 
-        let expected = response(None).await;
-        assert!(expected.len() >= 20, "{expected:?}");
-        assert_eq!(response(Some(&mut rng)).await, expected, "seed {seed}");
+        assert_same(&response(Some(&mut rng)).await, &response(None).await, seed);
     }
 }
 
@@ -186,11 +190,9 @@ async fn a_statement_does_not_depend_on_which_node_or_edge_aggregates_a_containe
             }
             assert!(execution.has_rows());
             execution.finish(&mut response, &mut budget).unwrap();
-            rounded(&response.finish())
+            response.finish()
         };
 
-        let expected = response(None).await;
-        assert!(expected.len() >= 8, "{expected:?}");
-        assert_eq!(response(Some(&mut rng)).await, expected, "seed {seed}");
+        assert_same(&response(Some(&mut rng)).await, &response(None).await, seed);
     }
 }
