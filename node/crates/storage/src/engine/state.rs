@@ -49,7 +49,7 @@ mod write;
 use std::collections::HashSet;
 use std::error::Error;
 use std::ffi::OsString;
-use std::fs::{self, File};
+use std::fs::{self, File, TryLockError};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -109,6 +109,7 @@ pub(crate) struct SledState {
 impl SledState {
     /// Opens the state in `dir`, or creates it.
     pub(crate) fn open(dir: &Path, config: &crate::Config) -> Result<SledState, EngineError> {
+        wait_until_closed(dir)?;
         remove_unfinished_snapshots(dir)?;
         segments::check(dir)?;
         let sled = sled::Config::new()
@@ -116,7 +117,7 @@ impl SledState {
             .segment_size(segments::SEGMENT_BYTES)
             .large_leaves(Some(BLOCK))
             .cache_capacity(config.state_cache_bytes);
-        let db = contain(|| open_with_retry(&sled))?;
+        let db = contain(|| Ok(sled.open()?))?;
         let blobs = dir.join("blobs");
         for file in ["db", "conf"] {
             File::open(dir.join(file))?.sync_all()?;
@@ -192,18 +193,22 @@ fn remove_unfinished_snapshots(dir: &Path) -> Result<(), EngineError> {
     Ok(())
 }
 
-/// Opens sled, and retries while the lock is held, because sled's threads release it shortly after the last handle is
-/// dropped. The store's own lock, one level up, prevents a second process from opening the directory.
-fn open_with_retry(config: &sled::Config) -> Result<sled::Db, EngineError> {
+/// Waits for sled's lock. After the last handle is dropped, sled's threads hold it briefly, and may still write to the file
+/// or truncate it. The store's own lock, one level up, prevents a second process from opening the directory.
+fn wait_until_closed(dir: &Path) -> Result<(), EngineError> {
+    let file = match File::open(dir.join("db")) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        file => file?,
+    };
     let begin = Instant::now();
     loop {
-        match config.open() {
-            Err(sled::Error::Io(error))
-                if error.to_string().contains("could not acquire lock") && begin.elapsed() < LOCK_WAIT =>
-            {
+        match file.try_lock() {
+            Ok(()) => return Ok(file.unlock()?),
+            Err(TryLockError::WouldBlock) if begin.elapsed() < LOCK_WAIT => {
                 std::thread::sleep(Duration::from_millis(10));
             }
-            opened => return Ok(opened?),
+            Err(TryLockError::WouldBlock) => return Err(format!("{} is still open", dir.display()).into()),
+            Err(TryLockError::Error(error)) => return Err(error.into()),
         }
     }
 }

@@ -80,13 +80,14 @@ fn a_device_reads_its_leaf_without_the_changes_of_its_neighbors() {
 /// Returns a database without a thread that syncs it, which has these keys and has cached none of them.
 fn cold_database(dir: &Path, keys: impl Iterator<Item = Vec<u8>>) -> sled::Db {
     let config = sled::Config::new().path(dir).flush_every_ms(None).cache_capacity(256);
-    let db = open_with_retry(&config).unwrap();
+    let db = config.open().unwrap();
     let mut batch = sled::Batch::default();
     keys.for_each(|key| batch.insert(key, b"old"));
     db.apply_batch(batch).unwrap();
     db.flush().unwrap();
     drop(db);
-    open_with_retry(&config).unwrap()
+    wait_until_closed(dir).unwrap();
+    config.open().unwrap()
 }
 
 #[test]

@@ -76,3 +76,21 @@ fn a_restart_reads_only_the_end_of_the_file_and_the_rest_is_verified_later() {
     assert!((0..50).any(|_| state.maintain(true).is_err()));
     assert!(state.get(&[150]).is_err());
 }
+
+#[test]
+fn the_file_is_checked_only_after_the_previous_handle_has_finished_writing() {
+    let dir = tempfile::tempdir().unwrap();
+    drop(open(dir.path()));
+    let file = File::options().read(true).write(true).open(dir.path().join("db")).unwrap();
+    file.lock().unwrap();
+    let mut header = [0; 4];
+    file.read_exact_at(&mut header, 0).unwrap();
+    file.write_all_at(&header.map(|byte| !byte), 0).unwrap();
+    std::thread::scope(|scope| {
+        let reopened = scope.spawn(|| SledState::open(dir.path(), &crate::Config::default()).map(drop));
+        std::thread::sleep(Duration::from_millis(200));
+        file.write_all_at(&header, 0).unwrap();
+        file.unlock().unwrap();
+        reopened.join().unwrap().unwrap();
+    });
+}
