@@ -12,7 +12,7 @@ use crate::support::{beside, cluster, waiting};
 const LIMIT: Duration = Duration::from_secs(180);
 
 /// Returns the addresses on a page, and the path of the next one.
-async fn page(cluster: &Cluster, from: &str, path: &str) -> (Vec<String>, Option<String>) {
+pub(crate) async fn page(cluster: &Cluster, from: &str, path: &str) -> (Vec<String>, Option<String>) {
     let mut device = cluster.device(from).with_timeout(Duration::from_secs(60));
     let reply =
         device.request("GET", path, &[("accept", "application/json")], b"").await.expect("a response");

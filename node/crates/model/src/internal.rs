@@ -5,6 +5,8 @@ pub use crate::access::remote::qualify_holders;
 pub use crate::apply::redate::{is_being_redated, needs_redating, redate, start_request};
 pub use crate::outbox_body::{load as load_body, payload_size, shared_size as shared_body_size};
 pub use crate::percent::percent_decode;
+pub use crate::query::discover::{HiddenRange, Viewer, discover_as, paged::discover_paged_as};
+pub use crate::query::reader_range::RangeKind;
 pub use crate::reason::{Reason, named_attribute, relay_response, relayed_status, stored_note};
 pub use crate::remote_entity::{entity_path, is_ambiguous, normalized_entity, possible_link};
 pub use crate::rules::import_options;
@@ -51,9 +53,16 @@ pub fn operation_target(operation: &crate::Operation) -> Option<&crate::Path> {
     crate::command::operation_target(operation)
 }
 
-/// Returns true if the steps of a scope visit the containers of all subtrees.
-pub fn visits_everything(scope: &crate::query::fleet::Scope) -> bool {
-    scope.visits_everything()
+/// Returns true if the steps of a scope probably visit the containers that directly follow a position.
+///
+/// # Errors
+/// The state cannot be read.
+pub fn visits_following<V: crate::TreeView>(
+    scope: &crate::query::fleet::Scope,
+    view: &V,
+    from: &crate::query::Position,
+) -> Result<bool, V::Error> {
+    scope.visits_following(view, from)
 }
 
 /// Returns the key of a container's index of names.

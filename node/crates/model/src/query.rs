@@ -4,13 +4,14 @@ pub use crate::renamed::query::*;
 
 mod arrivals;
 mod device;
-mod discover;
+pub(crate) mod discover;
 pub mod fleet;
 pub(crate) mod label_pattern;
 mod listing;
 pub mod members;
 pub(crate) mod nested;
 mod position;
+pub(crate) mod reader_range;
 mod readings;
 mod references;
 mod root_members;

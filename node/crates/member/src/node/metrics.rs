@@ -200,8 +200,8 @@ impl NodeMonitor {
         )?;
         let help = "Messages that were stored without their readings, because these cannot be read.";
         page.counter("unreadable_messages", help, self.shards.imports().unreadable.get())?;
-        let help = "Containers whose permissions a query for the readings of many containers has examined.";
-        page.counter("query_containers", help, self.shards.examined_containers())?;
+        let help = "Resources whose permissions a discovery or a query for many containers has examined.";
+        page.counter("examined_resources", help, self.shards.examined_resources())?;
         let limits = self.shards.storage_limits();
         let help = "Writes rejected for lack of space, by the setting that limits them.";
         page.counts("storage_rejections", help, "limit", limits.rejections.all())?;

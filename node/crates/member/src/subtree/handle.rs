@@ -67,8 +67,8 @@ pub(super) struct Inner {
     pub(super) watch_pacer: Arc<crate::pacer::Pacer<banyan_net::TenantId>>,
     pub(super) limits: Arc<super::storage::StorageLimits>,
     pub(super) imports: Arc<super::requests::import::Imports>,
-    /// The containers that queries have examined on this node.
-    pub(super) examined_containers: Arc<banyan_metrics::Counter>,
+    /// The resources that queries have examined on this node.
+    pub(super) examined_resources: Arc<banyan_metrics::Counter>,
     pub(super) quotas: super::storage::QuotaLedger,
     /// Set when this replica cannot read its own state.
     pub(super) failed: OnceLock<()>,

@@ -22,7 +22,7 @@ mod explain;
 mod fleet;
 mod known_readers;
 mod reader_filter;
-mod reading_names;
+pub(super) mod reading_names;
 mod readings;
 mod references;
 mod scl_removal;

@@ -73,7 +73,7 @@ struct Node {
     metrics: Arc<Metrics>,
     limits: Arc<StorageLimits>,
     imports: Arc<Imports>,
-    examined_containers: Arc<banyan_metrics::Counter>,
+    examined_resources: Arc<banyan_metrics::Counter>,
     limit_usage: Arc<LimitUsage>,
     expiry_turns: Arc<super::queues::expiry::Turns>,
     cache_budget: Arc<CacheBudget>,
@@ -102,7 +102,7 @@ impl Shards {
                 metrics: Arc::default(),
                 limits: Arc::default(),
                 imports: Arc::default(),
-                examined_containers: Arc::default(),
+                examined_resources: Arc::default(),
                 limit_usage: Arc::default(),
                 expiry_turns: Arc::default(),
                 cache_budget: Arc::default(),
@@ -175,7 +175,7 @@ impl Shards {
             watch_pacer: node.watch_pacer.clone(),
             limits: node.limits.clone(),
             imports: node.imports.clone(),
-            examined_containers: node.examined_containers.clone(),
+            examined_resources: node.examined_resources.clone(),
             quotas: QuotaLedger::default(),
             failed: OnceLock::new(),
             released: watch::Sender::new(false),
@@ -290,9 +290,9 @@ impl Shards {
         &self.node.imports
     }
 
-    /// Returns the number of containers that queries have examined.
-    pub(crate) fn examined_containers(&self) -> u64 {
-        self.node.examined_containers.get()
+    /// Returns the number of resources that queries have examined.
+    pub(crate) fn examined_resources(&self) -> u64 {
+        self.node.examined_resources.get()
     }
 
     /// Returns the storage quota and the counters of rejections.

@@ -18,6 +18,8 @@ mod deleted_trees;
 #[cfg(test)]
 mod form_tests;
 mod instance_cache;
+#[cfg(test)]
+mod name_tests;
 mod record_cache;
 mod reply_cache;
 mod subscription_lists;

@@ -11,11 +11,14 @@
 //! hidden resources against the criteria and reading the instances of hidden containers.
 
 mod onem2m;
-mod paged;
+pub(crate) mod paged;
+mod viewer;
 
 pub use onem2m::Match;
 pub use paged::{PagedStep, discover_paged};
+pub use viewer::{HiddenRange, Viewer};
 
+use super::Position;
 use crate::{
     Path, Refusal, Representation, ResourceType, Scl, StatusCode, Timestamp, TreeView, Value,
     access::GoverningRight,
@@ -30,6 +33,7 @@ use crate::{
     tree::Tree,
 };
 use std::ops::ControlFlow;
+use viewer::Skipped;
 
 /// The scope and criteria of a search.
 #[derive(Clone, PartialEq, Debug)]
@@ -199,9 +203,24 @@ pub fn discover_visible<V: TreeView>(
     search: &Search,
     from: Option<Cursor>,
     visits: usize,
-    is_hidden: &mut dyn FnMut(&GoverningRight) -> Result<bool, V::Error>,
+    mut is_hidden: &mut dyn FnMut(&GoverningRight) -> Result<bool, V::Error>,
 ) -> Result<Page, V::Error> {
-    let mut step = Step::new(Tree::new(view, scl), search, is_hidden, visits.max(1));
+    discover_as(view, scl, search, from, visits, &mut is_hidden)
+}
+
+/// Like [`discover_visible`], but also skips the ranges that are hidden from the viewer.
+///
+/// # Errors
+/// This replica cannot read its own state.
+pub fn discover_as<V: TreeView>(
+    view: &V,
+    scl: &Scl,
+    search: &Search,
+    from: Option<Cursor>,
+    visits: usize,
+    viewer: &mut dyn Viewer<V::Error>,
+) -> Result<Page, V::Error> {
+    let mut step = Step::new(Tree::new(view, scl), search, viewer, visits.max(1));
     let from = from.unwrap_or_default();
     let first = usize::try_from(from.stage).unwrap_or(usize::MAX);
     let mut place = Place { after: (!from.after.is_empty()).then_some(from.after), instance: from.instance };
@@ -237,7 +256,7 @@ struct Place {
 struct Step<'a, V: TreeView> {
     tree: Tree<'a, V>,
     search: &'a Search,
-    is_hidden: &'a mut dyn FnMut(&GoverningRight) -> Result<bool, V::Error>,
+    viewer: &'a mut dyn Viewer<V::Error>,
     /// Caches the last argument and result of `is_hidden`. Adjacent index entries usually share an accessRight.
     last_verdict: Option<(GoverningRight, bool)>,
     candidates: Vec<Candidate>,
@@ -250,13 +269,13 @@ impl<'a, V: TreeView> Step<'a, V> {
     fn new(
         tree: Tree<'a, V>,
         search: &'a Search,
-        is_hidden: &'a mut dyn FnMut(&GoverningRight) -> Result<bool, V::Error>,
+        viewer: &'a mut dyn Viewer<V::Error>,
         visits_left: usize,
     ) -> Step<'a, V> {
         Step {
             tree,
             search,
-            is_hidden,
+            viewer,
             last_verdict: None,
             candidates: Vec::new(),
             sequences: Vec::new(),
@@ -266,10 +285,11 @@ impl<'a, V: TreeView> Step<'a, V> {
 
     /// Returns `governing`, unless it hides its resources from the caller.
     fn unless_hidden(&mut self, governing: GoverningRight) -> Result<Option<GoverningRight>, V::Error> {
+        self.viewer.count_examined();
         let is_hidden = match &self.last_verdict {
             Some((last, is_hidden)) if *last == governing => *is_hidden,
             _ => {
-                let is_hidden = (self.is_hidden)(&governing)?;
+                let is_hidden = self.viewer.is_hidden(&governing)?;
                 self.last_verdict = Some((governing.clone(), is_hidden));
                 is_hidden
             }
@@ -277,8 +297,37 @@ impl<'a, V: TreeView> Step<'a, V> {
         Ok((!is_hidden).then_some(governing))
     }
 
+    /// Moves a key past the hidden entries after it. Breaks with the stage's result if the step ends there.
+    fn pass_hidden(
+        &mut self,
+        term: Term<'_>,
+        after: &mut Option<Vec<u8>>,
+    ) -> Result<ControlFlow<Option<Place>>, V::Error> {
+        let path = after.as_deref().and_then(Key::indexed_path).filter(|path| !path.segments().is_empty());
+        if self.visits_left == 0 || after.is_some() && path.is_none() {
+            return Ok(ControlFlow::Continue(()));
+        }
+        let (skipped, visits_left) =
+            self.skip_hidden(term, path.map(|path| Position::after(path, 0)), self.visits_left)?;
+        // Each step must make progress.
+        self.visits_left = visits_left.max(1);
+        Ok(match skipped {
+            Skipped::To(key) => {
+                *after = key;
+                ControlFlow::Continue(())
+            }
+            Skipped::Paused(path) => {
+                ControlFlow::Break(Some(Place { after: Some(Key::index(term, &path).bytes), instance: 0 }))
+            }
+            Skipped::All => ControlFlow::Break(None),
+        })
+    }
+
     /// Checks the resources that are indexed under a term.
-    fn index(&mut self, term: Term<'_>, after: Option<Vec<u8>>) -> Result<Option<Place>, V::Error> {
+    fn index(&mut self, term: Term<'_>, mut after: Option<Vec<u8>>) -> Result<Option<Place>, V::Error> {
+        if let ControlFlow::Break(next) = self.pass_hidden(term, &mut after)? {
+            return Ok(next);
+        }
         let (entries, is_all) = self.entries(term, after.as_deref(), self.visits_left)?;
         self.visits_left -= entries.len();
         let last = entries.last().map(|(key, _)| key.clone());
@@ -304,6 +353,9 @@ impl<'a, V: TreeView> Step<'a, V> {
             && let Some(instance) = self.instances(&container, instance)?
         {
             return Ok(Some(Place { after, instance }));
+        }
+        if let ControlFlow::Break(next) = self.pass_hidden(Term::Type(of), &mut after)? {
+            return Ok(next);
         }
         while self.visits_left > 0 {
             let (entries, is_all) = self.entries(Term::Type(of), after.as_deref(), self.visits_left)?;

@@ -56,11 +56,23 @@ impl Scope {
         }
     }
 
+    /// Returns true if the steps probably visit the containers that directly follow a position.
+    pub(crate) fn visits_following<V: TreeView>(&self, view: &V, from: &Position) -> Result<bool, V::Error> {
+        if self.visits_all_subtrees() {
+            return Ok(true);
+        }
+        // A step ends within a subtree only if that has many containers.
+        let Some(after) = &from.after else { return Ok(false) };
+        match self.prefixes.binary_search_by_key(&from.slot, |(slot, _)| *slot) {
+            Ok(index) => Ok(after.is_below_or_at(&self.prefixes[index].1)),
+            Err(_) if !self.prefixes.is_empty() => Ok(false),
+            Err(_) => Ok(self.next_slot(view, from.slot)?.is_some_and(|(slot, _)| slot == from.slot)),
+        }
+    }
+
     /// Returns true if the steps visit the containers of all subtrees.
-    pub(crate) fn visits_everything(&self) -> bool {
-        self.prefixes.is_empty()
-            && self.search_strings.is_empty()
-            && self.roots.iter().all(|root| root.len() < 2)
+    fn visits_all_subtrees(&self) -> bool {
+        self.prefixes.is_empty() && self.search_strings.is_empty()
     }
 
     /// Returns some paths after `from` and up to the slot `last` that may have a selected container. Also returns the
@@ -78,25 +90,14 @@ impl Scope {
         else {
             return Ok((Vec::new(), None));
         };
-        let end = if self.prefixes.is_empty() && self.search_strings.is_empty() { last } else { slot };
-        let after = from.after.as_ref().filter(|_| slot == from.slot);
-        let mut found = Vec::new();
-        for term in
-            self.with_tombstones([ResourceType::Container, ResourceType::LocationContainer].map(Term::Type))
-        {
-            let after = after.map(|after| Key::index(term, after).bytes);
-            let range = Range::index(term, &prefix, after.as_deref()).within_slots(term, slot, end);
-            found.extend(indexed(tree.view, &range, STEP_CONTAINERS)?);
-        }
-        found.sort_by(|one, other| (one.slot(), one.segments()).cmp(&(other.slot(), other.segments())));
-        found.dedup();
-        found.truncate(STEP_CONTAINERS);
-        let next = match found.get(STEP_CONTAINERS - 1) {
-            Some(container) => Some(Position::after(container.clone(), 0)),
-            None => (end < last).then(|| Position::start(Slot(end.0 + 1))),
-        };
+        let end = if self.visits_all_subtrees() { last } else { slot };
+        let start = Position::start(slot);
+        let from = if slot == from.slot { from } else { &start };
+        let terms =
+            self.with_tombstones([ResourceType::Container, ResourceType::LocationContainer].map(Term::Type));
+        let (mut found, next) = next_paths(tree.view, terms, &prefix, from, end)?;
         found.retain(|container| self.covers(tree.scl, container));
-        Ok((found, next))
+        Ok((found, next.or_else(|| (end < last).then(|| Position::start(Slot(end.0 + 1))))))
     }
 
     /// Returns true if the container at a path from [`Scope::step`] is selected.
@@ -161,6 +162,28 @@ impl Scope {
     fn has_search_strings(&self, own: &[String]) -> bool {
         self.search_strings.iter().all(|text| own.contains(text))
     }
+}
+
+/// Returns the next paths below a prefix that have one of the terms, up to the slot `last`. Also returns the position of the
+/// rest, if there may be any.
+pub(super) fn next_paths<'t, V: TreeView>(
+    view: &V,
+    terms: impl Iterator<Item = Term<'t>>,
+    prefix: &Path,
+    from: &Position,
+    last: Slot,
+) -> Result<(Vec<Path>, Option<Position>), V::Error> {
+    let mut found = Vec::new();
+    for term in terms {
+        let after = from.after.as_ref().map(|after| Key::index(term, after).bytes);
+        let range = Range::index(term, prefix, after.as_deref()).within_slots(term, from.slot, last);
+        found.extend(indexed(view, &range, STEP_CONTAINERS)?);
+    }
+    found.sort_by(|one, other| (one.slot(), one.segments()).cmp(&(other.slot(), other.segments())));
+    found.dedup();
+    found.truncate(STEP_CONTAINERS);
+    let next = found.get(STEP_CONTAINERS - 1).map(|path| Position::after(path.clone(), 0));
+    Ok((found, next))
 }
 
 /// Returns the paths of the first `count` entries in a range of the index.

@@ -17,9 +17,10 @@ use crate::{
 use banyan_model::{
     Entity,
     access::{Flag, GoverningRight},
+    internal::{HiddenRange, RangeKind, ReaderId, Viewer, discover_as, discover_paged_as},
     onem2m::policy::Circumstances,
     path::Slot,
-    query::{self, Candidate, Cursor, Position, Search},
+    query::{Candidate, Cursor, Position, Search},
 };
 use futures_util::{StreamExt, TryStreamExt, stream};
 use std::{collections::HashSet, time::Instant};
@@ -33,6 +34,55 @@ const RIGHTS_MAX: usize = 16;
 
 /// The entity that searches, the properties of its request, and the flag that it needs, or `None` for any.
 type Requester<'a> = (&'a Entity, Circumstances, Option<Flag>);
+
+/// Finds what an entity may not see, as far as this shard's own state and its leases show it.
+struct LocalViewer<'a> {
+    shard: &'a ShardHandle,
+    view: &'a View<'a>,
+    requester: Requester<'a>,
+    /// `None` if the entity may see everything.
+    id: Option<ReaderId>,
+}
+
+impl<'a> LocalViewer<'a> {
+    fn new(shard: &'a ShardHandle, view: &'a View<'a>, requester: Requester<'a>) -> Self {
+        let (entity, ..) = requester;
+        let id = shard.needs_right(entity).then(|| ReaderId::of(shard.scl(), entity));
+        LocalViewer { shard, view, requester, id }
+    }
+}
+
+impl Viewer<ViewError> for LocalViewer<'_> {
+    fn is_hidden(&mut self, governing: &GoverningRight) -> Result<bool, ViewError> {
+        let sight = self.shard.sight(self.view, governing, self.requester, &Leases::new())?;
+        Ok(matches!(sight, Visibility::Hidden))
+    }
+
+    fn hidden_range(
+        &mut self,
+        kind: RangeKind,
+        from: Option<&Position>,
+    ) -> Result<Option<HiddenRange>, ViewError> {
+        let slots = self.shard.slots();
+        let start = Position::start(slots.first);
+        let from = from.unwrap_or(&start);
+        let is_owned =
+            from.slot <= slots.last && self.view.answers_for(from.slot) && self.view.answers_for(slots.last);
+        let Some(id) = self.id.filter(|_| is_owned) else { return Ok(None) };
+        let (range, visits) = self.shard.reader_range(self.view, kind, from, slots.last)?;
+        let Some(rights) = range.readers.rights_for(id) else { return Ok(None) };
+        for right in rights {
+            if !self.is_hidden(right)? {
+                return Ok(None);
+            }
+        }
+        Ok(Some(HiddenRange { end: range.end.position(Slot(u64::MAX)), visits }))
+    }
+
+    fn count_examined(&mut self) {
+        self.shard.inner.examined_resources.inc();
+    }
+}
 
 impl ShardHandle {
     /// Continues a search from a cursor. Returns the matching addresses, which may exceed `limit` by up to one step's
@@ -69,8 +119,8 @@ impl ShardHandle {
         for _ in 0..STEPS_MAX {
             let scl = &self.inner.scl;
             let page = self.read(|view| {
-                let mut is_hidden = |governing: &_| self.is_hidden(view, governing, (entity, client, needed));
-                query::discover_visible(view, scl, search, next.take(), VISITS_MAX, &mut is_hidden)
+                let mut viewer = LocalViewer::new(self, view, (entity, client, needed));
+                discover_as(view, scl, search, next.take(), VISITS_MAX, &mut viewer)
             })?;
             let candidates = page.candidates.into_iter().map(|Candidate { uri, governing }| (uri, governing));
             uris.extend(self.visible((entity, client, needed), candidates.collect(), deadline).await?);
@@ -98,8 +148,8 @@ impl ShardHandle {
         let mut uris = Vec::new();
         for _ in 0..STEPS_MAX {
             let step = self.read_owned(from.slot, own_last, |view| {
-                let mut is_hidden = |governing: &_| self.is_hidden(view, governing, requester);
-                query::discover_paged(view, &self.inner.scl, search, (&from, own_last), &mut is_hidden)
+                let mut viewer = LocalViewer::new(self, view, requester);
+                discover_paged_as(view, &self.inner.scl, search, (&from, own_last), &mut viewer)
             })?;
             let candidates = step.matches.into_iter().enumerate();
             let candidates =
@@ -119,17 +169,6 @@ impl ShardHandle {
             tokio::task::yield_now().await;
         }
         Ok((uris, Some(from)))
-    }
-
-    /// Returns true if this shard's own state shows that the entity may not see what an accessRight governs.
-    fn is_hidden(
-        &self,
-        view: &View<'_>,
-        governing: &GoverningRight,
-        requester: Requester<'_>,
-    ) -> Result<bool, ViewError> {
-        let sight = self.sight(view, governing, requester, &Leases::new())?;
-        Ok(matches!(sight, Visibility::Hidden))
     }
 
     fn sight(

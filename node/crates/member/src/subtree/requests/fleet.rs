@@ -3,6 +3,7 @@
 use super::{
     authorise::{self, Leases, RemoteResources, Visibility},
     reader_filter::ReaderFilter,
+    reading_names,
     scan_permission::{CheckStep, Grantee, ScanPermission},
 };
 use crate::subtree::{
@@ -13,7 +14,7 @@ use banyan_codec::readings::{Deletion, sparkplug};
 use banyan_model::{
     Entity, Path, Refusal, ResponsePrimitive, Scl, StatusCode, Timestamp,
     access::Flag,
-    name_index::{self, NameHash, NameTimes},
+    name_index::{NameHash, NameTimes},
     path::Slot,
     query::{self, Position, fleet::Scope},
     readings::{MeasuredInstance, ReadingsOrder, ReadingsPage, ReadingsQuery},
@@ -69,7 +70,9 @@ impl PageSource for LocalPages {
             tokio::task::yield_now().await;
             let page = self.0.read_owned(container.slot(), container.slot(), |view| {
                 let tree = Tree::new(view, self.0.scl());
-                tree.instances(container)?.map(|_| query::readings_page(&tree, container, &query)).transpose()
+                let page = query::readings_page(&tree, container, &query)?;
+                let is_missing = page.instances.is_empty() && tree.instances(container)?.is_none();
+                Ok((!is_missing).then_some(page))
             });
             let page =
                 page.map_err(|error| Refusal::new(StatusCode::ServiceUnavailable, error.to_string()))?;
@@ -155,10 +158,10 @@ impl PageReader<'_> {
         {
             return Ok(Some(Position::after(container.clone(), sequence)));
         }
-        let mut filter = ReaderFilter::new(self.shard, &self.entity, &self.scope, self.deadline);
+        let mut filter = ReaderFilter::new(self.shard, &self.entity, self.deadline);
         loop {
             let skipped = match &mut filter {
-                Some(filter) => filter.skip(&from, self.last).await?,
+                Some(filter) => filter.skip(&self.scope, &from, self.last).await?,
                 None => None,
             };
             let (containers, next) = self.read(|view| {
@@ -189,7 +192,7 @@ impl PageReader<'_> {
 
     /// Adds what the entity may read at a path. Returns the sequence number at which an arrival window continues.
     async fn add(&mut self, container: &Path, sequence: u64) -> Result<Option<u64>, ShardError> {
-        self.shard.inner.examined_containers.inc();
+        self.shard.inner.examined_resources.inc();
         let (mut found, next) = self.instances(container, sequence).await?;
         // The tombstone is read last, because the container can be deleted at any moment.
         if let Some(window) = self.query.arrived
@@ -276,12 +279,12 @@ impl PageReader<'_> {
             return Ok(false);
         }
         let selection = ReadingsQuery::from(self.query.measured.unwrap_or_default());
-        let times = name_index::times(tree, container)?;
+        let times = reading_names::times(tree, container)?;
         let mut newest = self.names.iter().chain([&NameHash::UNKNOWN]).filter_map(|name| times.get(name));
         if newest.any(|time| Some(*time) >= selection.since) {
             return Ok(false);
         }
-        // Release 0.4.0 did not index the metrics in compressed Sparkplug B payloads.
+        // A compressed Sparkplug B payload that names no algorithm has left no trace in an index of release 0.4.0.
         let first = query::readings_page(tree, container, &ReadingsQuery { instances_max: 1, ..selection })?;
         let mut types =
             first.instances.iter().filter_map(|instance| instance.content.content_type.as_deref());
@@ -356,7 +359,8 @@ impl PageReader<'_> {
             let newest = selection.until.map_or(newest, |until| until.min(newest));
             selection.since = selection.since.max(Some(Timestamp(newest.0.saturating_sub_unsigned(within))));
         }
-        let name_times = (self.query.newest > 0).then(|| name_index::times(tree, container)).transpose()?;
+        let name_times =
+            (self.query.newest > 0).then(|| reading_names::times(tree, container)).transpose()?;
         if let Some(times) = name_times.as_ref().filter(|_| selection.instances_max == 0) {
             selection.instances_max = instances_for(times, selection.since, self.query.newest);
         }

@@ -9,10 +9,9 @@ use crate::subtree::{
     },
 };
 use banyan_model::{
-    Entity, Path,
+    Entity,
     access::{self, DefaultRight, Flag, GoverningRight},
-    admit,
-    internal::{ReaderId, Readers, visits_everything},
+    internal::{RangeKind, ReaderId, visits_following},
     path::Slot,
     query::{Position, fleet::Scope},
     tree::Tree,
@@ -27,34 +26,32 @@ pub(super) struct ReaderFilter<'a> {
     shard: &'a ShardHandle,
     entity: Entity,
     id: ReaderId,
-    /// All containers and tombstones, because the ranges are shared by all queries.
-    everything: Scope,
     /// For each right, whether it may let the entity read.
     verdicts: Vec<(GoverningRight, bool)>,
     deadline: Instant,
 }
 
 impl<'a> ReaderFilter<'a> {
-    /// Returns `None` if a query would not gain from a filter.
-    pub(super) fn new(
-        shard: &'a ShardHandle,
-        entity: &Entity,
-        scope: &Scope,
-        deadline: Instant,
-    ) -> Option<Self> {
-        let of_nobody = GoverningRight::Default(DefaultRight::nobody());
-        let needs_right = access::decide(shard.scl(), &of_nobody, None, entity, Flag::Read).is_err();
-        (needs_right && visits_everything(scope)).then(|| {
-            let mut everything = Scope::new(vec![Path::scl_base()], None, Vec::new());
-            everything.visits_tombstones = true;
+    /// Returns `None` if the entity may read everything.
+    pub(super) fn new(shard: &'a ShardHandle, entity: &Entity, deadline: Instant) -> Option<Self> {
+        shard.needs_right(entity).then(|| {
             let id = ReaderId::of(shard.scl(), entity);
-            ReaderFilter { shard, entity: entity.clone(), id, everything, verdicts: Vec::new(), deadline }
+            ReaderFilter { shard, entity: entity.clone(), id, verdicts: Vec::new(), deadline }
         })
     }
 
     /// Returns the end of a range after `from` in which the entity may read nothing, if there is one.
-    pub(super) async fn skip(&mut self, from: &Position, last: Slot) -> Result<Option<Rank>, ShardError> {
-        let range = self.shard.read_owned(from.slot, last, |view| self.range(view, from, last))?;
+    pub(super) async fn skip(
+        &mut self,
+        scope: &Scope,
+        from: &Position,
+        last: Slot,
+    ) -> Result<Option<Rank>, ShardError> {
+        let range = self.shard.read_owned(from.slot, last, |view| {
+            let range = || self.shard.reader_range(view, RangeKind::Containers, from, last);
+            visits_following(scope, view, from)?.then(range).transpose()
+        })?;
+        let Some((range, _)) = range else { return Ok(None) };
         let Some(rights) = range.readers.rights_for(self.id) else { return Ok(None) };
         for right in rights {
             if self.may_allow(right).await? {
@@ -62,33 +59,6 @@ impl<'a> ReaderFilter<'a> {
             }
         }
         Ok(Some(range.end.clone()))
-    }
-
-    /// Returns the range that has the next container after `from`.
-    fn range(&self, view: &View<'_>, from: &Position, last: Slot) -> Result<Arc<ReaderRange>, ViewError> {
-        let (cache, start) = (&self.shard.inner.read_cache, Rank::of(from));
-        let next_start = match cache.next_readers(&start) {
-            Some(range) if range.start <= start => return Ok(range),
-            next => next.map(|range| range.start.clone()),
-        };
-        view.show_deleted(true);
-        let tree = Tree::new(view, self.shard.scl());
-        let (paths, next) = self.everything.step(&tree, from, last)?;
-        let end = next.as_ref().map_or_else(|| Rank::after_slot(last), Rank::of);
-        let end = next_start.into_iter().fold(end, Ord::min);
-        let mut readers = Readers::default();
-        for path in paths.iter().take_while(|path| Rank::of_path(path) <= end) {
-            self.shard.inner.examined_containers.inc();
-            if tree.resource(path)?.is_some() {
-                readers.add(tree.scl, admit::governing(&tree, path)?);
-            }
-            if let Some((_, governing)) = self.everything.tombstone(&tree, path)? {
-                readers.add(tree.scl, governing);
-            }
-        }
-        let range = Arc::new(ReaderRange { start, end, readers });
-        cache.learn_readers(&range);
-        Ok(range)
     }
 
     async fn may_allow(&mut self, right: &GoverningRight) -> Result<bool, ShardError> {
@@ -113,5 +83,39 @@ impl<'a> ReaderFilter<'a> {
             self.verdicts.push((right.clone(), verdict));
         }
         Ok(verdict)
+    }
+}
+
+impl ShardHandle {
+    /// Returns the range that has the next resource of a kind after `from`, and the number of resources that were read for it.
+    pub(super) fn reader_range(
+        &self,
+        view: &View<'_>,
+        kind: RangeKind,
+        from: &Position,
+        last: Slot,
+    ) -> Result<(Arc<ReaderRange>, usize), ViewError> {
+        let (cache, start) = (&self.inner.read_cache, Rank::of(kind, from));
+        let next_start = match cache.next_readers(&start) {
+            Some(range) if range.start <= start => return Ok((range, 0)),
+            next => next.map(|range| range.start.clone()),
+        };
+        view.show_deleted(true);
+        let (mut paths, next) = kind.step(view, from, last)?;
+        let end = next.map_or_else(|| Rank::after_slot(kind, last), |next| Rank::of(kind, &next));
+        let end = next_start.into_iter().fold(end, Ord::min);
+        paths.retain(|path| Rank::of_path(kind, path) <= end);
+        let readers = kind.readers(&Tree::new(view, self.scl()), &paths)?;
+        view.show_deleted(false);
+        self.inner.examined_resources.inc_by(paths.len() as u64);
+        let range = Arc::new(ReaderRange { start, end, readers });
+        cache.learn_readers(&range);
+        Ok((range, paths.len()))
+    }
+
+    /// Returns false if the entity has access to everything.
+    pub(super) fn needs_right(&self, entity: &Entity) -> bool {
+        let of_nobody = GoverningRight::Default(DefaultRight::nobody());
+        access::decide(self.scl(), &of_nobody, None, entity, Flag::Read).is_err()
     }
 }

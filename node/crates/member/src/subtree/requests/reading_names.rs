@@ -6,11 +6,13 @@ use crate::subtree::{
     handle::Inner,
     state::view::{View, ViewError},
 };
-use banyan_codec::readings::stored_names;
+use banyan_codec::readings::{sparkplug, stored_names};
 use banyan_model::{
     Command, Operation, Path, Timestamp, TreeView, forwarded,
     internal::name_index_key,
-    name_index::{self, NameSet, NameTimes},
+    name_index::{self, NameHash, NameSet, NameTimes},
+    query::readings_page,
+    readings::{ReadingsOrder, ReadingsQuery},
     tree::Tree,
 };
 use banyan_proto::{
@@ -67,10 +69,29 @@ fn mark_message(shard: &Inner, publish: &mut v1::MqttPublish, at: Timestamp) {
     publish.names = shard.group.uses_later(LaterFeature::NameIndex).then(|| names().into());
 }
 
+/// Returns the times of a container's names. For a compressed Sparkplug B payload, release 0.4.0 indexed only the metric
+/// `algorithm` of the envelope, so any name may occur up to that time.
+pub(in crate::subtree) fn times<V: TreeView>(
+    tree: &Tree<'_, V>,
+    container: &Path,
+) -> Result<NameTimes, V::Error> {
+    let mut times = name_index::times(tree, container)?;
+    let Some(&time) = times.get(&NameHash::of("algorithm")) else { return Ok(times) };
+    let until = Some(Timestamp(time.0.saturating_add(1)));
+    let query =
+        ReadingsQuery { until, order: ReadingsOrder::NewestFirst, instances_max: 1, ..Default::default() };
+    let page = readings_page(tree, container, &query)?;
+    let mut types = page.instances.iter().filter_map(|instance| instance.content.content_type.as_deref());
+    if types.any(sparkplug::is_media_type) {
+        times.entry(NameHash::UNKNOWN).and_modify(|known| *known = time.max(*known)).or_insert(time);
+    }
+    Ok(times)
+}
+
 impl ShardHandle {
     /// Returns the times of a container's names. The caller has confirmed that this replica leads the shard.
     pub(crate) fn name_times(&self, container: &Path) -> Result<NameTimes, ShardError> {
         let slot = container.slot();
-        self.read_owned(slot, slot, |view| name_index::times(&Tree::new(view, self.scl()), container))
+        self.read_owned(slot, slot, |view| times(&Tree::new(view, self.scl()), container))
     }
 }

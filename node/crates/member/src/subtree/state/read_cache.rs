@@ -126,7 +126,7 @@ impl ReadCache {
         self.state.lock().replies.put(session, replies);
     }
 
-    /// Returns the first range of containers with known readers that ends after a point.
+    /// Returns the first range with known readers that ends after a point.
     pub(crate) fn next_readers(&self, after: &Rank) -> Option<Arc<ReaderRange>> {
         self.state.lock().readers.next(after).cloned()
     }

@@ -1,4 +1,4 @@
-//! The possible readers of ranges of containers, with which a query skips the containers of other customers
+//! The possible readers of ranges of containers and applications, with which a query skips those of other customers
 //! (docs/decisions/0142). A change to a resource drops the ranges whose permissions may depend on it.
 
 use super::{
@@ -7,7 +7,7 @@ use super::{
 };
 use banyan_model::{
     Path,
-    internal::{Readers, is_resource_key, resource_path},
+    internal::{RangeKind, Readers, is_resource_key, resource_path},
     path::Slot,
     query::Position,
 };
@@ -16,14 +16,15 @@ use std::{collections::BTreeMap, ops::Bound, sync::Arc};
 /// Memory of a range in addition to its ends and its readers.
 const ENTRY_BYTES: usize = 320;
 
-/// A point in the order in which queries visit containers. The slot can be one above the highest.
+/// A point in the order in which queries visit the resources of a kind. The slot can be one above the highest.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Rank {
+    kind: RangeKind,
     slot: u128,
     segments: Vec<String>,
 }
 
-/// The containers and tombstones after `start`, up to and including `end`.
+/// The resources of a kind after `start`, up to and including `end`.
 pub(crate) struct ReaderRange {
     pub(crate) start: Rank,
     pub(crate) end: Rank,
@@ -40,17 +41,17 @@ pub(super) struct ReaderCache {
 }
 
 impl Rank {
-    pub(crate) fn of(position: &Position) -> Rank {
+    pub(crate) fn of(kind: RangeKind, position: &Position) -> Rank {
         let segments = position.after.as_ref().map_or_else(Vec::new, |after| after.segments().to_vec());
-        Rank { slot: position.slot.0.into(), segments }
+        Rank { kind, slot: position.slot.0.into(), segments }
     }
 
-    pub(crate) fn of_path(path: &Path) -> Rank {
-        Rank { slot: path.slot().0.into(), segments: path.segments().to_vec() }
+    pub(crate) fn of_path(kind: RangeKind, path: &Path) -> Rank {
+        Rank { kind, slot: path.slot().0.into(), segments: path.segments().to_vec() }
     }
 
-    pub(crate) fn after_slot(slot: Slot) -> Rank {
-        Rank { slot: u128::from(slot.0) + 1, segments: Vec::new() }
+    pub(crate) fn after_slot(kind: RangeKind, slot: Slot) -> Rank {
+        Rank { kind, slot: u128::from(slot.0) + 1, segments: Vec::new() }
     }
 
     /// Returns the position after this point, unless it is beyond the slot `last`.
@@ -96,11 +97,21 @@ impl ReaderCache {
         }
         let path = resource_path(model_bytes(key)).unwrap_or_default();
         let Some(segments) = dependents(path.segments()) else { return };
-        let first = Rank { slot: slot.0.into(), segments: segments.to_vec() };
+        let rank = |kind| Rank { kind, slot: slot.0.into(), segments: segments.to_vec() };
+        self.forget_below(&rank(RangeKind::Containers));
+        if segments.len() <= 2 {
+            self.forget_below(&rank(RangeKind::Applications));
+        }
+    }
+
+    /// Drops the ranges that have paths at or below that of a point.
+    fn forget_below(&mut self, first: &Rank) {
         let overlaps = |ReaderRange { start, .. }: &ReaderRange| {
-            *start < first || start.slot == first.slot && start.segments.starts_with(segments)
+            start < first
+                || (start.kind, start.slot) == (first.kind, first.slot)
+                    && start.segments.starts_with(&first.segments)
         };
-        while let Some((end, _)) = self.ranges.range(&first..).next().filter(|(_, range)| overlaps(range)) {
+        while let Some((end, _)) = self.ranges.range(first..).next().filter(|(_, range)| overlaps(range)) {
             let range = self.ranges.remove(&end.clone());
             self.release(range.as_deref().map_or(0, size));
         }

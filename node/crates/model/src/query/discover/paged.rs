@@ -2,12 +2,12 @@
 //!
 //! A [`Position`] in that order stays valid when shards are split or merged, so no resource is found twice or skipped.
 
-use super::{Candidate, Search, Stage, Step};
+use super::{Candidate, Search, Stage, Step, Viewer, viewer::Skipped};
 use crate::{
     Path, Scl, TreeView,
     access::GoverningRight,
     index::Term,
-    key::{Key, Range},
+    key::Range,
     path::Slot,
     query::{Position, fleet::indexed},
     tree::Tree,
@@ -41,9 +41,23 @@ pub fn discover_paged<V: TreeView>(
     scl: &Scl,
     search: &Search,
     (from, last): (&Position, Slot),
-    is_hidden: &mut dyn FnMut(&GoverningRight) -> Result<bool, V::Error>,
+    mut is_hidden: &mut dyn FnMut(&GoverningRight) -> Result<bool, V::Error>,
 ) -> Result<PagedStep, V::Error> {
-    let step = Step::new(Tree::new(view, scl), search, is_hidden, VISITS_MAX);
+    discover_paged_as(view, scl, search, (from, last), &mut is_hidden)
+}
+
+/// Like [`discover_paged`], but also skips the ranges that are hidden from the viewer.
+///
+/// # Errors
+/// This replica cannot read its own state.
+pub fn discover_paged_as<V: TreeView>(
+    view: &V,
+    scl: &Scl,
+    search: &Search,
+    (from, last): (&Position, Slot),
+    viewer: &mut dyn Viewer<V::Error>,
+) -> Result<PagedStep, V::Error> {
+    let step = Step::new(Tree::new(view, scl), search, viewer, VISITS_MAX);
     let mut walk = Walk { step, matches: Vec::new() };
     let next = walk.advance(&search.stages(), from, last)?;
     Ok(PagedStep { matches: walk.matches, next })
@@ -63,13 +77,17 @@ impl<V: TreeView> Walk<'_, V> {
             return Ok(Some(next));
         }
         let mut entries = Vec::new();
+        let mut ends = Vec::new();
         for stage in stages {
-            entries.extend(self.entries(stage, from, last)?.into_iter().map(|path| (path, stage)));
+            let (paths, paused_at) = self.entries(stage, from, last)?;
+            entries.extend(paths.into_iter().map(|path| (path, stage)));
+            ends.extend(paused_at.filter(|path| path.slot() <= last));
         }
         // The sort is stable, so a container comes before its instances.
         entries.sort_by(|(one, _), (other, _)| rank(one).cmp(&rank(other)));
-        // A stage may have unread entries after this one.
-        let end = entries.get(VISITS_MAX - 1).map(|(path, _)| path.clone());
+        // A stage may have unread entries after each of these.
+        ends.extend(entries.get(VISITS_MAX - 1).map(|(path, _)| path.clone()));
+        let end = ends.into_iter().min_by(|one, other| rank(one).cmp(&rank(other)));
         entries.retain(|(path, _)| end.as_ref().is_none_or(|end| rank(path) <= rank(end)));
         for (path, stage) in entries {
             match stage {
@@ -87,20 +105,29 @@ impl<V: TreeView> Walk<'_, V> {
         Ok(end.map(|end| Position::after(end, 0)))
     }
 
-    /// Returns the first paths of a stage after a position.
-    fn entries(&self, stage: &Stage<'_>, from: &Position, last: Slot) -> Result<Vec<Path>, V::Error> {
+    /// Returns the first paths of a stage after a position, or else the path up to which all are hidden.
+    fn entries(
+        &mut self,
+        stage: &Stage<'_>,
+        from: &Position,
+        last: Slot,
+    ) -> Result<(Vec<Path>, Option<Path>), V::Error> {
         let term = match stage {
             Stage::Index(term) => *term,
             Stage::InstancesOf(of) => Term::Type(*of),
             Stage::Instances(container) => {
                 let is_ahead = (from.slot..=last).contains(&container.slot())
                     && from.after.as_ref().is_none_or(|after| rank(after) < rank(container));
-                return Ok(is_ahead.then(|| container.clone()).into_iter().collect());
+                return Ok((is_ahead.then(|| container.clone()).into_iter().collect(), None));
             }
         };
-        let after = from.after.as_ref().map(|after| Key::index(term, after).bytes);
+        let after = match self.step.skip_hidden(term, Some(from.clone()), VISITS_MAX)?.0 {
+            Skipped::To(after) => after,
+            Skipped::Paused(path) => return Ok((Vec::new(), Some(path))),
+            Skipped::All => return Ok((Vec::new(), None)),
+        };
         let range = Range::index(term, &self.step.search.prefix, after.as_deref());
-        indexed(self.step.tree.view, &range.within_slots(term, from.slot, last), VISITS_MAX)
+        Ok((indexed(self.step.tree.view, &range.within_slots(term, from.slot, last), VISITS_MAX)?, None))
     }
 
     /// Examines a container's instances from a sequence number on. Returns the position of the rest.

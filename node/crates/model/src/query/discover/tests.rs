@@ -9,7 +9,7 @@ use crate::{
     value::{Content, ContentForm},
 };
 
-fn apply_all(operations: Vec<Operation>) -> Memory {
+pub(super) fn apply_all(operations: Vec<Operation>) -> Memory {
     let mut memory = Memory::default();
     for (n, operation) in (1..).zip(operations) {
         let at = Timestamp(n * 1_000);
@@ -28,7 +28,7 @@ fn apply_all(operations: Vec<Operation>) -> Memory {
     memory
 }
 
-fn create(at: &str, of: ResourceType, attributes: &[(&'static str, Value)]) -> Operation {
+pub(super) fn create(at: &str, of: ResourceType, attributes: &[(&'static str, Value)]) -> Operation {
     let representation = representation(of, attributes);
     Operation::Create { path: path(at), representation, notify_media: NotifyMedia::Xml }
 }
@@ -37,7 +37,7 @@ fn strings(list: &str) -> (&'static str, Value) {
     ("searchStrings", Value::List(list.split(' ').map(str::to_owned).collect()))
 }
 
-fn instance(container: &str, id: &str, content: &'static str, found_by: &str) -> Operation {
+pub(super) fn instance(container: &str, id: &str, content: &'static str, found_by: &str) -> Operation {
     let content =
         Content { content_type: Some("image/png".into()), bytes: content.into(), form: ContentForm::Binary };
     let mut attributes = vec![("content", Value::Content(content))];

@@ -22,7 +22,7 @@ const FIRST_PAGE_BYTES: u32 = 256 << 10;
 const MARGIN_BYTES: u32 = 16 << 10;
 
 /// Number of shards that evaluate containers for one query at the same time.
-const SHARDS_AT_ONCE: usize = 6;
+const CONCURRENT_SHARDS: usize = 6;
 
 #[allow(clippy::large_enum_variant, reason = "it is consumed immediately")]
 pub(super) enum Fetched {
@@ -155,7 +155,7 @@ impl Pages {
 
     /// Requests the next pages. They are tasks, because the edge may spend longer than their timeout on one container.
     fn send_requests(&mut self) {
-        while self.requests.len() < SHARDS_AT_ONCE
+        while self.requests.len() < CONCURRENT_SHARDS
             && let Some((from, last_slot)) = self.unread.pop_front()
         {
             let Some(query) = self.query_at(from, last_slot) else { continue };
