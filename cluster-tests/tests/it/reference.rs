@@ -1,6 +1,7 @@
 //! Tests on the reference installation, which has only the settings that an operator gets (docs/gateway.md).
 
 mod clocks;
+mod dashboards;
 mod failover;
 mod forwarding;
 mod full_storage;
