@@ -1,6 +1,7 @@
 //! `banyan ls`, `get`, `put`, `tail` and `rm` against `banyan dev`, as a user would type them.
 
 mod imports;
+mod messages;
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
@@ -27,9 +28,13 @@ struct Trial {
 
 impl Trial {
     async fn start() -> Trial {
+        Trial::start_with(&[]).await
+    }
+
+    async fn start_with(options: &[&str]) -> Trial {
         let home = tempfile::tempdir().expect("a temporary directory");
         let mut command = binaries::banyan();
-        command.args(["dev", "--listen", "0"]);
+        command.args(["dev", "--listen", "0"]).args(options);
         let dev = Process::start("dev", command, home.path()).expect("it can be started");
         let edge = eventually(READY_WITHIN, async || {
             let log = dev.log();

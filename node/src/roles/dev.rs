@@ -16,7 +16,7 @@ use crate::{
 use banyan_edge::Edge;
 use banyan_http::{Client, ClientConfig};
 use banyan_member::{
-    config::{Config, ConfigError, KeySettings, Storage},
+    config::{Config, ConfigError, KeySettings, PolicySettings, Storage},
     directory::FoundingSettings,
     node::{self, Node, RunError, StartError},
     security::{Keys, KeysError},
@@ -110,6 +110,9 @@ pub struct Arguments {
     /// Disable oneM2M access control, for scripts written for servers that have none.
     #[arg(long)]
     open: bool,
+    /// Read messages in the same way on every protocol, like a cluster from `banyan init`: see docs/import.md.
+    #[arg(long)]
+    import_messages: bool,
     /// Run the demo against this cluster, then exit.
     #[arg(long)]
     demo: bool,
@@ -149,6 +152,10 @@ impl Arguments {
             [Some(self.listen), Some(self.gateway), self.console, self.devices, self.mqtt, self.coap];
         let is_claimed = options.iter().flatten().any(|address| address.port() == port);
         if is_claimed || self.listen.port() == 0 { 0 } else { port }
+    }
+
+    fn policy(&self) -> PolicySettings {
+        PolicySettings { import_messages: Some(self.import_messages), ..PolicySettings::default() }
     }
 
     /// Returns the address that the console tries first.
@@ -328,6 +335,7 @@ async fn serve(arguments: &Arguments, dir: &Path, stop: impl Future<Output = ()>
             authorities: arguments.authorities(listens),
             scl_id: arguments.scl_id.clone(),
             keys: KeySettings { kek: Some(provisioning.kek.clone()), ..KeySettings::default() },
+            policy: arguments.policy(),
             ..node_config(dir, number, &addresses)
         };
         let checked = config.check()?;
@@ -552,6 +560,7 @@ fn gateway_config(
             mas: None,
         }),
         reach: gateway::ReachSettings { poc: None, polling: true },
+        policy: arguments.policy(),
         ..gateway::Config::default()
     }
 }
@@ -762,6 +771,7 @@ mod tests {
     fn temporary_data_on_loopback_uses_the_loopback_authorities() {
         let arguments = |data: Option<&str>, authorities: &[&str]| Arguments {
             open: false,
+            import_messages: false,
             listen: ([127, 0, 0, 1], 0).into(),
             authorities: authorities.iter().map(|name| (*name).to_owned()).collect(),
             scl_id: "nscl".to_owned(),

@@ -25,7 +25,7 @@ impl Trial {
 
     /// Runs a command that must succeed, and returns its stderr.
     #[track_caller]
-    fn reports(&self, arguments: &str, input: &str) -> String {
+    pub(super) fn reports(&self, arguments: &str, input: &str) -> String {
         let output = self.run(arguments, input);
         let report = String::from_utf8_lossy(&output.stderr).into_owned();
         assert!(output.status.success(), "banyan {arguments}: {report}");
@@ -78,10 +78,6 @@ fn every_sample_file_gives_the_result_of_its_class() {
     beside(LIMIT, || async {
         let trial = Trial::start().await;
         trial.prints("put a/first 1", "");
-        // The files in `open` include a message, whose layout depends on its delay unless the container has options.
-        let with_options = br#"{"searchStrings":{"searchString":["import-options:"]}}"#;
-        let mut device = Device::new([trial.edge.trim_start_matches("http://")], "/m2m");
-        let headers = [("content-type", "application/json")];
         let index_of = |directory: std::path::PathBuf| {
             let index = csv::Reader::from_path(directory.join("index.csv")).expect("an index").into_records();
             index.map(move |row| (directory.clone(), row.expect("CSV")))
@@ -99,11 +95,6 @@ fn every_sample_file_gives_the_result_of_its_class() {
                 let what = format!("{}, over HTTP: {is_http}", &row[0]);
                 let container = format!("c{number}-{is_http}");
                 trial.create(&container).await;
-                if &row[0] == "late-uplink.json" {
-                    let path = format!("/m2m/applications/a/containers/{container}/searchStrings");
-                    let reply = device.request("PUT", &path, &headers, with_options).await;
-                    assert_eq!(reply.expect("a response").status, 200);
-                }
                 let import = async |options: &[(&str, &str)]| {
                     if is_http {
                         let query =

@@ -6,7 +6,9 @@ pub use crate::readings::consumption::{Consumption, TooManyRows};
 pub use crate::readings::fleet_totals::{Amounts, FleetTotals, PartialRow, PartialSeries};
 pub use crate::readings::footprint::Footprint;
 pub use crate::readings::import::influx_write::{DroppedLines, InfluxWrite, LineGroup};
-pub use crate::readings::import::options::{IMPORT_OPTIONS, inherit_options, is_message, message_options};
+pub use crate::readings::import::options::{
+    IMPORT_OPTIONS, inherit_options, is_message, keeps_original, message_options,
+};
 pub use crate::readings::message::{
     ReadMessage, content_type_of, declared_type, import_message, read_with_options, unreadable_type,
     with_converted_readings,

@@ -10,7 +10,7 @@ use crate::{
     import::{self, ImportOptions},
     print::{self, Output},
 };
-use banyan_codec::internal::{inherit_options, is_message, with_converted_readings};
+use banyan_codec::internal::{inherit_options, is_message, keeps_original, with_converted_readings};
 use banyan_codec::readings::{Format, TimeZone, Writer, duration, import::Import, point_in_time_in};
 use banyan_http::request::readings::now;
 use banyan_program::output::note;
@@ -108,7 +108,7 @@ impl Put {
         match import {
             Some(import) if self.import.dry_run => self.preview(&import),
             Some(import) => {
-                let original = if is_message(&options)
+                let original = if keeps_original(&import, &options, &content.1)
                     && with_converted_readings(&import, content.0, &content.1).is_some()
                 {
                     Some(self.path_with_options(&edge))
@@ -139,7 +139,7 @@ impl Put {
     }
 
     /// Returns the import options of the container, or `None` if it imports no messages. Unless the input `is_valid` and will be
-    /// stored, nothing is created, and a container that cannot be asked counts as having none.
+    /// stored, nothing is created, and a failed request causes only a warning, so that a file can be previewed without an edge.
     async fn container_options(&self, edge: &Edge, is_valid: bool) -> Result<Option<String>, DataError> {
         let path = edge.readings(&self.address, [("dry-run", Some("true".to_owned()))]);
         // No options apply to an export, so they cannot make the edge reject it.
@@ -147,8 +147,17 @@ impl Put {
         let receipt = if is_valid && !self.import.dry_run {
             self.store(edge, &path, probe, false).await?.receipt
         } else {
-            let body = edge.ask(Method::POST, &path, probe).await.unwrap_or_default();
-            serde_json::from_slice(&body).unwrap_or_default()
+            let response = edge.ask(Method::POST, &path, probe).await;
+            match response
+                .and_then(|body| serde_json::from_slice(&body).map_err(|error| edge.unexpected(error)))
+            {
+                Ok(receipt) => receipt,
+                Err(DataError::Missing(_)) => return Ok(None),
+                Err(error) => {
+                    note(format_args!("the container's import options, if any, are not applied: {error}"));
+                    return Ok(None);
+                }
+            }
         };
         Ok(receipt["importOptions"].as_str().map(str::to_owned))
     }
@@ -224,7 +233,7 @@ impl Put {
         if replaced > 0 {
             receipt["replaced"] = replaced.into();
             note(format_args!(
-                "replaced {replaced} stored readings that had the same name and time, but other values"
+                "replaced {replaced} stored readings that had the same name and time, but other values or units"
             ));
         }
         self.print(receipt.to_string().as_bytes())

@@ -290,6 +290,11 @@ impl ClusterContext {
         let binding = binding::with_relay_shares(binding, self.relay_shares.clone());
         let client = self.forwarder.client.clone();
         let binding = banyan_http::internal::with_history(binding, move || history(&client));
+        let map = self.forwarder.client.map();
+        let binding = banyan_http::internal::with_readings_types(binding, move || {
+            let feature = banyan_proto::release::LaterFeature::ImportedMessages;
+            map.borrow().as_ref().is_some_and(|map| feature.is_in(&map.features))
+        });
         binding.with_relay(self.relay.clone()).counting(Arc::clone(&self.refused))
     }
 }

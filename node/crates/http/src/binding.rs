@@ -10,7 +10,7 @@ mod influx_query;
 mod portless;
 mod registered_links;
 mod totals;
-mod upload;
+pub(crate) mod upload;
 mod with_body;
 mod without_body;
 
@@ -114,6 +114,7 @@ pub struct Binding<H, I> {
     unclaimed_hosts: UnclaimedHosts,
     /// True if the last container without options of its own imported its messages.
     imports_messages: AtomicBool,
+    readings_types: Option<upload::ReadingsTypes>,
     pub(super) history: Option<crate::history::Source>,
 }
 
@@ -144,6 +145,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             reference_point: None,
             unclaimed_hosts: UnclaimedHosts::default(),
             imports_messages: AtomicBool::new(false),
+            readings_types: None,
             history: None,
         }
     }

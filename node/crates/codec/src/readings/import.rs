@@ -58,6 +58,8 @@ pub struct Import {
     zone: Option<TimeZone>,
     /// True for a regular table, which is known to be stored unchanged.
     is_regular: bool,
+    /// True if the content has numbers outside its records.
+    omits_numbers: bool,
     ahead_ms: i64,
 }
 
@@ -91,6 +93,7 @@ struct Context<'a> {
     zone: Option<TimeZone>,
     /// The names of the columns if rows can come from different meters.
     columns: Vec<String>,
+    omits_numbers: bool,
 }
 
 /// The result of reading text in one format.
@@ -166,7 +169,7 @@ impl Import {
         self.points.series()
     }
 
-    /// Returns true if storing the import would replace this reading with a different value.
+    /// Returns true if storing the import would replace this reading with a different value or unit.
     pub fn replaces(&self, stored: &Reading) -> bool {
         self.points.replaces(stored)
     }
@@ -234,7 +237,15 @@ impl Import {
 impl<'a> Context<'a> {
     fn new(options: &'a Options, now: Timestamp) -> Context<'a> {
         let points = Points::new(options.readings_max);
-        Context { options, now, points, report: Report::default(), zone: None, columns: Vec::new() }
+        Context {
+            options,
+            now,
+            points,
+            report: Report::default(),
+            zone: None,
+            columns: Vec::new(),
+            omits_numbers: false,
+        }
     }
 
     fn read(&mut self, media_type: Option<&str>, bytes: &[u8]) -> Result<Outcome, Refusal> {
@@ -288,8 +299,8 @@ impl<'a> Context<'a> {
         if let Some(zone) = self.zone {
             self.understood("zone", zone);
         }
-        let Context { points, report, zone, options, .. } = self;
-        Ok(Import { points, report, zone, is_regular: false, ahead_ms: options.ahead_ms() })
+        let Context { points, report, zone, options, omits_numbers, .. } = self;
+        Ok(Import { points, report, zone, is_regular: false, omits_numbers, ahead_ms: options.ahead_ms() })
     }
 
     fn understood(&mut self, property: &'static str, value: impl ToString) {

@@ -161,7 +161,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         }
     }
 
-    /// Counts the stored readings to which the file gives other values. Returns `None` if the requester may not read
+    /// Counts the stored readings to which the file gives other values or units. Returns `None` if the requester may not read
     /// them, or if too many lie in the file's time span.
     async fn count_replaced(&self, store: &RequestPrimitive, import: &Import) -> Option<usize> {
         let span = import.span()?;

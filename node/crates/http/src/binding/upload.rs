@@ -19,10 +19,28 @@ use banyan_net::Peer;
 use banyan_program::internal::process_in_turn;
 use bytes::Bytes;
 use http::{header, request::Parts};
-use std::sync::atomic::Ordering;
+use std::{fmt, sync::atomic::Ordering};
 
 /// Number of times that a body is read. A third time is needed only if the options are changed meanwhile.
 const ATTEMPTS_MAX: usize = 3;
+
+/// Returns true if the cluster can store converted readings beside the original bytes.
+pub(super) struct ReadingsTypes(Box<dyn Fn() -> bool + Send + Sync>);
+
+impl fmt::Debug for ReadingsTypes {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0().fmt(f)
+    }
+}
+
+/// Tells a binding whether its cluster has the feature `imported-messages`.
+pub fn with_readings_types<H, I>(
+    mut binding: Binding<H, I>,
+    are_enabled: impl Fn() -> bool + Send + Sync + 'static,
+) -> Binding<H, I> {
+    binding.readings_types = Some(ReadingsTypes(Box::new(are_enabled)));
+    binding
+}
 
 impl<H: Handler, I: Identity> Binding<H, I> {
     /// Stores a body, or responds to its dry run. `request` is the CREATE at the container's readings.
@@ -45,8 +63,12 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             if is_repeatable {
                 import_options::assume(&mut request.conditions, assumed.as_deref());
             }
+            let allows_readings_type = is_repeatable
+                && (assumed.is_some()
+                    || self.readings_types.as_ref().is_some_and(|are_enabled| are_enabled.0()));
             let read = || {
-                let parameters = parameters.for_container(assumed.as_deref(), &bytes, is_repeatable)?;
+                let parameters =
+                    parameters.for_container(assumed.as_deref(), &bytes, allows_readings_type)?;
                 Upload::read(media_type, &bytes, &parameters)
             };
             let upload = process_in_turn(tenant, bytes.len(), read).await;

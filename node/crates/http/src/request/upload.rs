@@ -6,7 +6,8 @@ use super::{
     selection::time_in,
 };
 use banyan_codec::internal::{
-    IMPORT_OPTIONS, declared_type, inherit_options, is_message, read_with_options, with_converted_readings,
+    IMPORT_OPTIONS, declared_type, inherit_options, is_message, keeps_original, read_with_options,
+    with_converted_readings,
 };
 use banyan_codec::readings::{
     Arrival, NewBatch, TimeZone,
@@ -35,6 +36,8 @@ pub(crate) struct Parameters {
     pub(crate) now: Timestamp,
     /// The time at which another SCL accepted the request, if it stands in for the parameter `time`.
     accepted: Option<Timestamp>,
+    /// True if converted readings can be stored beside the original bytes.
+    allows_readings_type: bool,
 }
 
 /// A validated body.
@@ -76,7 +79,13 @@ impl Parameters {
         }
         let zone = options.zone.unwrap_or(TimeZone::UTC);
         options.time = time.map(|time| time_in("time", &time, now, zone)).transpose()?;
-        Ok(Parameters { options, is_dry_run: is_dry_run.unwrap_or(false), now, accepted: None })
+        Ok(Parameters {
+            options,
+            is_dry_run: is_dry_run.unwrap_or(false),
+            now,
+            accepted: None,
+            allows_readings_type: false,
+        })
     }
 
     /// Returns the parameters for a body in a container with these options.
@@ -84,11 +93,11 @@ impl Parameters {
         &self,
         options: Option<&str>,
         bytes: &[u8],
-        may_be_message: bool,
+        allows_readings_type: bool,
     ) -> Result<Parameters, Refusal> {
-        let mut parameters = self.clone();
+        let mut parameters = Parameters { allows_readings_type, ..self.clone() };
         if let Some(options) = options {
-            inherit_options(&mut parameters.options, options, bytes, may_be_message)?;
+            inherit_options(&mut parameters.options, options, bytes, allows_readings_type)?;
         }
         Ok(parameters)
     }
@@ -109,7 +118,7 @@ impl Upload {
         bytes: &Bytes,
         parameters: &Parameters,
     ) -> Result<Upload, Refusal> {
-        let Parameters { options, now, accepted, .. } = parameters;
+        let Parameters { options, now, accepted, allows_readings_type, .. } = parameters;
         let essence = media_type.unwrap_or_default().split(';').next().unwrap_or_default().trim();
         let is_one_of = |types: &[&str]| types.iter().any(|known| essence.eq_ignore_ascii_case(known));
         if is_one_of(&UNSUPPORTED) {
@@ -124,8 +133,8 @@ impl Upload {
         }
         let media_type = if is_message(options) { declared_type(media_type, bytes) } else { media_type };
         if let Some(import) = Import::read(media_type, bytes, options, *now)? {
-            let converted =
-                || is_message(options).then(|| with_converted_readings(&import, media_type, bytes))?;
+            let is_kept = *allows_readings_type && keeps_original(&import, options, bytes);
+            let converted = || is_kept.then(|| with_converted_readings(&import, media_type, bytes))?;
             let batch = import.unchanged(media_type, bytes, *now).map(|(batch, _)| batch).or_else(converted);
             return Ok(Upload::File(Box::new(import), batch.map(|batch| (batch, bytes.clone()))));
         }

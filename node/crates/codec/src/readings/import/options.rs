@@ -55,7 +55,7 @@ pub struct Options {
     syntax: OptionSyntax,
 }
 
-/// The names that [`Options::set`] accepts.
+/// The names that [`Options::set`] accepts. New ones go at the end.
 pub const IMPORT_OPTIONS: [&str; 13] = [
     "zone",
     "time-column",
@@ -91,17 +91,7 @@ const PRECISIONS: [(&str, i128); 9] = [
 
 impl Options {
     /// The names that [`Options::set`] accepts in every release.
-    pub const NAMES: [&str; 9] = [
-        "zone",
-        "time-column",
-        "time-format",
-        "name-column",
-        "decimal",
-        "encoding",
-        "repeated-hour",
-        "precision",
-        "ahead",
-    ];
+    pub const NAMES: [&str; 9] = *IMPORT_OPTIONS.first_chunk().expect("it starts with these");
 
     /// Returns the options for a file that is not ambiguous.
     pub fn new(syntax: OptionSyntax) -> Options {
@@ -292,9 +282,15 @@ pub fn inherit_options(
     options.inherit(of_container)
 }
 
-/// Returns true if the original bytes of an upload with these options are kept.
+/// Returns true if an upload with these options is read as a message.
 pub fn is_message(options: &Options) -> bool {
     options.is_message
+}
+
+/// Returns true if the original bytes of an imported upload are kept: those of a message, and those of a short document with
+/// numbers that are no readings.
+pub fn keeps_original(import: &super::Import, options: &Options, bytes: &[u8]) -> bool {
+    options.is_message || import.omits_numbers && bytes.len() <= MESSAGE_BYTES_MAX
 }
 
 fn once<T>(option: &mut Option<T>, value: T) -> Result<(), String> {

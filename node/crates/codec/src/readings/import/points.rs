@@ -280,7 +280,9 @@ impl Points {
         let key = (stored.time, *series);
         let start = self.points.partition_point(|point| point.key() < key);
         let mut own = self.points[start..].iter().take_while(|point| point.key() == key).peekable();
-        own.peek().is_some() && own.all(|point| point.value != stored.value)
+        let differs =
+            |point: &Point| point.value != stored.value || self.units[point.unit.0 as usize] != stored.unit;
+        own.peek().is_some() && own.all(differs)
     }
 
     fn chunks(&self) -> impl Iterator<Item = &[Point]> {

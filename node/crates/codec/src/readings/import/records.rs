@@ -122,6 +122,7 @@ fn read_document(document: &RawValue, context: &mut Context<'_>) -> Result<Outco
     if !found.skipped.is_empty() {
         context.report.note(format!("skipped members outside the records: {}", listed(&found.skipped)));
     }
+    context.omits_numbers = found.has_numbers;
     let mut position = 0;
     for list in &found.lists {
         if read_list(list, &mut position, context)? == Outcome::Unrecognized {

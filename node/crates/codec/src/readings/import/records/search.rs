@@ -65,7 +65,7 @@ pub(super) struct Found<'j> {
     /// The names of the values outside the lists.
     pub(super) skipped: Vec<String>,
     /// True if one of those values is a number.
-    has_numbers: bool,
+    pub(super) has_numbers: bool,
     /// True in a message, whose keys are names even if they look like times.
     keeps_keys: bool,
 }
@@ -109,8 +109,23 @@ pub(super) fn lists<'j>(document: &'j RawValue, options: &Options, now: Timestam
         target.skipped.extend(own.skipped);
         target.has_numbers |= own.has_numbers;
     }
-    // A member that is named like the time of the records is that of their message.
-    let is_shared = |name: &String| options.is_message && found.lists.iter().any(|list| list.time == *name);
+    let has_numbers = found.has_numbers || outside.has_numbers;
+    let are_live = |lists: &[List<'_>], time: Option<&String>| {
+        let own_instant = time.and_then(|name| instant(&rest, name, options));
+        has_numbers && lists.iter().all(|list| is_live(list, own_instant, options, now))
+    };
+    // A member that is named like the time of the records is that of their message. Without import options, it counts only if
+    // the message would otherwise lose its own values for being late.
+    let is_late = |name: &String| {
+        let are_all_close =
+            |time| found.lists.iter().all(|list| count_close(list, time, options) == list.records.len());
+        has_numbers
+            && !are_live(&found.lists, None)
+            && instant(&rest, name, options).is_some_and(are_all_close)
+    };
+    let is_shared = |name: &String| {
+        found.lists.iter().any(|list| list.time == *name) && (options.is_message || is_late(name))
+    };
     let own_time = own_time.or(any_time.filter(is_shared));
     if own_time.is_none() {
         match columns(&members, String::new(), options).filter(|_| found.lists.is_empty()) {
@@ -118,27 +133,13 @@ pub(super) fn lists<'j>(document: &'j RawValue, options: &Options, now: Timestam
             None => found.skipped.extend(outside.skipped),
         }
     }
-    let own_instant = own_time.as_ref().and_then(|name| instant(&rest, name, options));
-    let is_live = |list: &List<'_>| {
-        // The layout of a message must not depend on its delay, so its records are compared with each other.
-        let first = || instant(list.records.first()?, &list.time, options);
-        let message_time = own_instant.or_else(|| options.is_message.then(first)?).unwrap_or(now.0);
-        let is_close = |record: &&Vec<Member<'_>>| {
-            instant(record, &list.time, options)
-                .is_some_and(|time| time.abs_diff(message_time) <= LIVE_WITHIN)
-        };
-        let close = list.records.iter().filter(is_close).count();
-        if options.is_message && own_instant.is_none() {
-            close == list.records.len()
-        } else {
-            close * 2 >= list.records.len()
-        }
-    };
     // The measurements of a message may be next to a list, deep inside it.
     let is_message = found.has_numbers && own_time.is_some();
-    if is_message || (found.has_numbers || outside.has_numbers) && found.lists.iter().all(is_live) {
+    if is_message || are_live(&found.lists, own_time.as_ref()) {
         found = Found::default();
         rest = members;
+    } else {
+        found.has_numbers = has_numbers && own_time.is_none();
     }
     if let Some(time) = own_time {
         let is_metric = rest.iter().any(|(name, _)| name == "tags");
@@ -156,6 +157,25 @@ pub(super) fn lists<'j>(document: &'j RawValue, options: &Options, now: Timestam
         }
     }
     found
+}
+
+/// Returns true if the records of a list describe their message, which may have its own time.
+fn is_live(list: &List<'_>, own_instant: Option<i64>, options: &Options, now: Timestamp) -> bool {
+    // The layout of a message must not depend on its delay, so its records are compared with each other.
+    let first = || instant(list.records.first()?, &list.time, options);
+    let message_time = own_instant.or_else(|| options.is_message.then(first)?).unwrap_or(now.0);
+    let close = count_close(list, message_time, options);
+    if options.is_message && own_instant.is_none() {
+        close == list.records.len()
+    } else {
+        close * 2 >= list.records.len()
+    }
+}
+
+/// Returns the number of records within [`LIVE_WITHIN`] of a time.
+fn count_close(list: &List<'_>, time: i64, options: &Options) -> usize {
+    let times = list.records.iter().filter_map(|record| instant(record, &list.time, options));
+    times.filter(|own| own.abs_diff(time) <= LIVE_WITHIN).count()
 }
 
 impl<'j> Found<'j> {
