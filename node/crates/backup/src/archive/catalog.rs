@@ -6,7 +6,7 @@ use super::{
     setback::TOLERANCE_MS,
     snapshot_name,
     timeline::Timeline,
-    unrecorded::shows_setback,
+    unrecorded::{LogEnds, shows_setback},
 };
 use crate::{Fault, Part, Slots};
 use banyan_proto::v1::{SegmentHeader, Settings, ShippingCursor};
@@ -74,6 +74,7 @@ pub(super) struct Catalog {
     pub(super) faults: BTreeMap<Id, Fault>,
     /// True if a header shows a setback of the time that no record covers, or is unreadable and could show one.
     pub(super) may_have_unrecorded_setback: bool,
+    log_ends: LogEnds,
     runs: HashMap<(u64, Id), Run>,
     /// The cursors after each segment that another one may continue. After a setback, a node can have two such segments.
     writers: BTreeMap<Id, HashMap<u64, ShippingCursor>>,
@@ -145,6 +146,7 @@ impl Catalog {
         let cursors = self.writers.entry(id).or_insert(continued);
         cursors.extend(header.cursors.into_iter().map(|cursor| (cursor.group, cursor)));
         for cursor in header.complete.iter().filter_map(|group| cursors.get(group)) {
+            self.may_have_unrecorded_setback |= self.log_ends.add(id.1, cursor, header.complete_ms);
             let Some(snapshot) = &cursor.snapshot else { continue };
             let key = (cursor.group, snapshot.taken_ms, snapshot.index);
             let chain = self.chains.entry(key).or_insert_with(|| Chain {

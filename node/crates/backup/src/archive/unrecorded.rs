@@ -12,13 +12,31 @@ use super::{
 };
 use crate::Fault;
 use banyan_model::Timestamp;
-use banyan_proto::v1::SegmentHeader;
-use std::collections::BTreeMap;
+use banyan_proto::v1::{SegmentHeader, ShippingCursor};
+use std::collections::{BTreeMap, HashMap};
 
 /// Returns true if a header continues a segment that has a later date, and that no record had superseded by then.
 pub(super) fn shows_setback(header: &SegmentHeader, timeline: &Timeline) -> bool {
     let continued = header.runs.iter().filter_map(|run| run.previous).chain(header.previous);
     continued.map(segment::id).any(|id| timeline.written_by(id) > header.complete_ms + TOLERANCE_MS)
+}
+
+/// The date, the term and the index at which each node has last stated that a group's log ends.
+///
+/// A node that restarts from a cursor with a correct date continues no misdated segment, so [`shows_setback`] misses it. But one
+/// node's log never gets shorter, not even after a quorum loss.
+#[derive(Default)]
+pub(super) struct LogEnds(HashMap<(u64, u64), (i64, (u64, u64))>);
+
+impl LogEnds {
+    /// Adds the end of a log. Returns true if the node has stated a longer one for an earlier date.
+    pub(super) fn add(&mut self, node: u64, cursor: &ShippingCursor, complete_ms: i64) -> bool {
+        let end = (cursor.term, cursor.index);
+        let earlier = self.0.insert((node, cursor.group), (complete_ms, end));
+        earlier.is_some_and(|(earlier_ms, earlier_end)| {
+            earlier_ms + TOLERANCE_MS < complete_ms && earlier_end > end
+        })
+    }
 }
 
 impl Catalog {

@@ -207,6 +207,25 @@ async fn without_a_record_a_state_that_lacks_later_writes_is_rejected() {
     }
 }
 
+#[tokio::test]
+async fn without_a_record_a_restart_from_a_correctly_dated_cursor_does_not_hide_the_setback() {
+    for misdated_writes in [0, 1] {
+        let mut nodes = Nodes::new().await;
+        nodes.ship(1, 0, ONE_WRITE).await;
+        let stored = nodes.cursors.clone();
+        nodes.ship(20, 0, &[(1, misdated_writes), (KEYS, 0)]).await;
+        nodes.cursors = stored;
+        nodes.writers[0] = SegmentWriter::new(nodes.archive.clone(), 7, 0, Settings::default());
+        nodes.ship(3, 0, &[(1, 2), (KEYS, 0)]).await;
+        if nodes.path(SETBACKS).exists() {
+            fs::remove_dir_all(nodes.path(SETBACKS)).unwrap();
+        }
+        let error = nodes.restore(None).await.unwrap_err();
+        assert!(error.ends_with(&format!("name a time up to {}", minute(3))), "{error}");
+        assert_eq!(nodes.restore(Some(3)).await.unwrap(), "1@0+1+2+3 9@0");
+    }
+}
+
 /// Returns an archive whose time was set back from minute 60 to 21, with 14 writes.
 async fn overlapping_dates() -> Nodes {
     let mut nodes = Nodes::new().await;
