@@ -240,6 +240,12 @@ BanyanCoapMessagesDropped:
   after: 40m
   bad: {'banyan_edge_coap_messages_total{result="dropped"}': 0+20x9, 'banyan_edge_coap_messages_total{result="taken"}': 0+100x9}
   good: {'banyan_edge_coap_messages_total{result="dropped"}': 0+2x9, 'banyan_edge_coap_messages_total{result="taken"}': 0+100x9}
+BanyanDtlsSessionsLost:
+  interval: 5m
+  after: 50m
+  bad: {'banyan_edge_coap_dtls_events_total{event="unmatched"}': 0+20x12}
+  # The devices of a restarted edge have started new sessions.
+  good: {'banyan_edge_coap_dtls_events_total{event="unmatched"}': 0 0 500 600x9, 'banyan_edge_coap_dtls_events_total{event="moved"}': 0+20x12}
 BanyanGatewayNotRegistered:
   after: 12m
   bad: {banyan_gateway_registered: 0x15}

@@ -173,6 +173,9 @@ pub enum LaterFeature {
     LongNames,
     /// Readings types with converted readings or with rules for times, and the searchStrings of MQTT messages.
     ImportedMessages,
+    /// The histories of devices, edits of presets, LwM2M wildcards in presets, and the registry's rules for imported facts,
+    /// outdated results, removed logins and blocks that outlast a new secret.
+    FleetOperations,
 }
 
 impl LaterFeature {
@@ -201,6 +204,7 @@ impl LaterFeature {
         LaterFeature::RejectedEntries,
         LaterFeature::LongNames,
         LaterFeature::ImportedMessages,
+        LaterFeature::FleetOperations,
     ];
 
     /// Returns the name under which the feature is stored, sent and shown.
@@ -229,6 +233,7 @@ impl LaterFeature {
             LaterFeature::RejectedEntries => "rejected-entries",
             LaterFeature::LongNames => "long-names",
             LaterFeature::ImportedMessages => "imported-messages",
+            LaterFeature::FleetOperations => "fleet-operations",
         }
     }
 
@@ -257,7 +262,8 @@ impl LaterFeature {
             | LaterFeature::MergingRestore
             | LaterFeature::RejectedEntries
             | LaterFeature::LongNames
-            | LaterFeature::ImportedMessages => "0.5.0",
+            | LaterFeature::ImportedMessages
+            | LaterFeature::FleetOperations => "0.5.0",
         }
     }
 

@@ -81,7 +81,7 @@ impl Levels {
         for (kind, count) in counts {
             let rule = match kind.as_str() {
                 // A deleted device leaves its blocked record, its revocation and its link (decision 95).
-                "shard Zd" | "keys A" | "shard j" => Rule::Limit(fleet.names().into()),
+                "shard Zd" | "shard Zh" | "keys A" | "shard j" => Rule::Limit(fleet.names().into()),
                 // Audit records are kept for 400 days. Only the operator's actions may add any.
                 "shard Za" => Rule::Limit((2 * fleet.changes).into()),
                 "keys L" => Rule::Limit(day.into()),

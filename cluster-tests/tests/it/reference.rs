@@ -6,6 +6,7 @@ mod failover;
 mod forwarding;
 mod full_storage;
 mod hanging_servers;
+mod histories;
 mod identity;
 mod large_deletion;
 mod listeners;

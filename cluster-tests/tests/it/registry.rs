@@ -1,10 +1,12 @@
-//! The device registry: import, search, presence, presets, campaigns over a selector, and the audit log.
+//! The device registry: import, search, presence, presets, changes and campaigns over a selector, and the audit log.
 
 mod api;
 mod failures;
 mod import;
+mod model;
 mod presence;
 mod presets;
+mod wide;
 
 use std::io;
 use std::time::Duration;

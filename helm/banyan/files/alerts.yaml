@@ -328,6 +328,13 @@ groups:
         annotations:
           summary: More than 10% of CoAP messages are being dropped without a response.
           runbook: docs/runbooks.md#banyancoapmessagesdropped
+      - alert: BanyanDtlsSessionsLost
+        expr: sum by (namespace) (increase(banyan_edge_coap_dtls_events_total{event="unmatched"}[15m])) > 10
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: Devices keep sending on DTLS sessions that no edge has. Their values are not stored.
+          runbook: docs/runbooks.md#banyandtlssessionslost
   - name: banyan-gateways
     rules:
       - alert: BanyanGatewayNotRegistered

@@ -2535,6 +2535,13 @@ pub struct DeviceRecord {
     /// The time of the last deletion, or 0. A device that is added again does not inherit older subscriptions.
     #[prost(sint64, tag = "20")]
     pub deleted_ms: i64,
+    /// The following require the feature `fleet-operations`.
+    /// One bit for each fact that comes from an import, and that the device has not reported.
+    #[prost(uint32, tag = "21")]
+    pub imported_facts: u32,
+    /// The keys in `reported` whose values are JSON strings that look like numbers.
+    #[prost(string, repeated, tag = "22")]
+    pub reported_texts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The names with which a device authenticates, besides its own. Each has a `LoginPointer`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2651,6 +2658,9 @@ pub struct RegistryBatch {
     pub audit: ::core::option::Option<AuditRecord>,
     #[prost(bool, tag = "3")]
     pub is_dry_run: bool,
+    /// Set by the leader once the shard uses the feature `fleet-operations`, whose fields and rules apply only then.
+    #[prost(bool, tag = "4")]
+    pub has_fleet_operations: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RegistryOperation {
@@ -2659,7 +2669,7 @@ pub struct RegistryOperation {
     pub name: ::prost::alloc::string::String,
     #[prost(
         oneof = "registry_operation::Kind",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21"
     )]
     pub kind: ::core::option::Option<registry_operation::Kind>,
 }
@@ -2709,6 +2719,11 @@ pub mod registry_operation {
         /// The record from a backup, for a device that was deleted since. Requires the feature `merging-restore`.
         #[prost(message, tag = "19")]
         Restore(::prost::alloc::boxed::Box<super::DeviceRecord>),
+        /// These two require the feature `fleet-operations`.
+        #[prost(message, tag = "20")]
+        EditPreset(super::EditPreset),
+        #[prost(message, tag = "21")]
+        History(super::DeviceHistory),
     }
 }
 /// The leader replaces `plain` with `sealed` before the operation enters the log.
@@ -2746,6 +2761,11 @@ pub struct PutDevice {
     /// Set by the leader.
     #[prost(bool, tag = "7")]
     pub created_scl: bool,
+    /// These two require the feature `fleet-operations`. With `keeps_block`, a new secret does not unblock the device.
+    #[prost(bool, tag = "8")]
+    pub keeps_block: bool,
+    #[prost(enumeration = "LoginKind", repeated, tag = "9")]
+    pub removed_logins: ::prost::alloc::vec::Vec<i32>,
 }
 /// `replaces` is a device that the login name points to, although its record does not have that name.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2785,6 +2805,18 @@ pub struct EditValues {
     #[prost(string, repeated, tag = "2")]
     pub removed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
+/// Changes only the given parts. With `has_conditions`, `conditions` replaces the selector.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct EditPreset {
+    #[prost(bool, tag = "1")]
+    pub has_conditions: bool,
+    #[prost(string, repeated, tag = "2")]
+    pub conditions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(uint32, optional, tag = "3")]
+    pub percent: ::core::option::Option<u32>,
+    #[prost(message, optional, tag = "4")]
+    pub values: ::core::option::Option<EditValues>,
+}
 /// What a session has learned about a device.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DeviceReport {
@@ -2804,11 +2836,18 @@ pub struct DeviceReport {
     pub reported: ::core::option::Option<ReportedValues>,
     #[prost(fixed64, optional, tag = "7")]
     pub published: ::core::option::Option<u64>,
+    /// The presets whose results are dropped, because other values are about to replace them on the device. Requires the feature
+    /// `fleet-operations`.
+    #[prost(string, repeated, tag = "8")]
+    pub outdated: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
+/// `texts` becomes `DeviceRecord.reported_texts`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReportedValues {
     #[prost(message, repeated, tag = "1")]
     pub values: ::prost::alloc::vec::Vec<DeviceValue>,
+    #[prost(string, repeated, tag = "2")]
+    pub texts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeviceContact {
@@ -2823,6 +2862,34 @@ pub struct AdoptedSlots {
     pub first: u64,
     #[prost(fixed64, tag = "2")]
     pub last: u64,
+}
+/// Stored next to the device's record, the newest event first. `created_ms` is that of the record.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeviceHistory {
+    #[prost(sint64, tag = "1")]
+    pub created_ms: i64,
+    #[prost(message, repeated, tag = "2")]
+    pub events: ::prost::alloc::vec::Vec<DeviceEvent>,
+}
+/// All occurrences of one cause with one detail. `source` and `edge` belong to the last one.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeviceEvent {
+    #[prost(enumeration = "DeviceEventCause", tag = "1")]
+    pub cause: i32,
+    /// Never a secret.
+    #[prost(string, tag = "2")]
+    pub detail: ::prost::alloc::string::String,
+    /// The IP address of the client; empty for an event that no client has caused.
+    #[prost(string, tag = "3")]
+    pub source: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub edge: ::prost::alloc::string::String,
+    #[prost(sint64, tag = "5")]
+    pub first_ms: i64,
+    #[prost(sint64, tag = "6")]
+    pub last_ms: i64,
+    #[prost(uint64, tag = "7")]
+    pub count: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RegistryResults {
@@ -3041,6 +3108,9 @@ pub struct DeviceView {
     pub contact_ms: i64,
     #[prost(message, repeated, tag = "4")]
     pub desired: ::prost::alloc::vec::Vec<DesiredValues>,
+    /// Only in the response for one device.
+    #[prost(message, repeated, tag = "5")]
+    pub history: ::prost::alloc::vec::Vec<DeviceEvent>,
 }
 /// Searches in the order of slots and names, from `RegistryQuery.slot` and the name `from` in it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3124,6 +3194,26 @@ pub struct PresenceReport {
     pub last_slot: u64,
     #[prost(message, repeated, tag = "4")]
     pub contacts: ::prost::alloc::vec::Vec<PresenceContact>,
+    /// Their times are on the edge's clock, which showed `sent_ms` when it sent the report.
+    #[prost(message, repeated, tag = "5")]
+    pub events: ::prost::alloc::vec::Vec<DeviceEvents>,
+    #[prost(sint64, tag = "6")]
+    pub sent_ms: i64,
+    #[prost(string, tag = "7")]
+    pub edge_name: ::prost::alloc::string::String,
+    /// The edge is stopping, and closes its connections.
+    #[prost(bool, tag = "8")]
+    pub is_last: bool,
+}
+/// `is_managed` tells an scl from an application with the same name.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeviceEvents {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(bool, tag = "2")]
+    pub is_managed: bool,
+    #[prost(message, repeated, tag = "3")]
+    pub events: ::prost::alloc::vec::Vec<DeviceEvent>,
 }
 /// Times are relative, because the clocks of edges and nodes may differ.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3200,6 +3290,83 @@ impl PutMode {
             "PUT_MODE_IMPORT" => Some(Self::Import),
             "PUT_MODE_IMPORT_ROTATING" => Some(Self::ImportRotating),
             "PUT_MODE_ADD" => Some(Self::Add),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum DeviceEventCause {
+    Unspecified = 0,
+    Connected = 1,
+    Disconnected = 2,
+    ClosedByEdge = 3,
+    EdgeStopped = 4,
+    ConnectionLost = 5,
+    KeepAliveTimeout = 6,
+    TakenOver = 7,
+    EdgeLost = 8,
+    RegistrationExpired = 9,
+    WrongSecret = 10,
+    Blocked = 11,
+    LoginRejected = 12,
+    InvalidMessage = 13,
+    InvalidReport = 14,
+    RequestRejected = 15,
+    CommandSucceeded = 16,
+    CommandFailed = 17,
+    WakeFailed = 18,
+}
+impl DeviceEventCause {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "DEVICE_EVENT_CAUSE_UNSPECIFIED",
+            Self::Connected => "DEVICE_EVENT_CAUSE_CONNECTED",
+            Self::Disconnected => "DEVICE_EVENT_CAUSE_DISCONNECTED",
+            Self::ClosedByEdge => "DEVICE_EVENT_CAUSE_CLOSED_BY_EDGE",
+            Self::EdgeStopped => "DEVICE_EVENT_CAUSE_EDGE_STOPPED",
+            Self::ConnectionLost => "DEVICE_EVENT_CAUSE_CONNECTION_LOST",
+            Self::KeepAliveTimeout => "DEVICE_EVENT_CAUSE_KEEP_ALIVE_TIMEOUT",
+            Self::TakenOver => "DEVICE_EVENT_CAUSE_TAKEN_OVER",
+            Self::EdgeLost => "DEVICE_EVENT_CAUSE_EDGE_LOST",
+            Self::RegistrationExpired => "DEVICE_EVENT_CAUSE_REGISTRATION_EXPIRED",
+            Self::WrongSecret => "DEVICE_EVENT_CAUSE_WRONG_SECRET",
+            Self::Blocked => "DEVICE_EVENT_CAUSE_BLOCKED",
+            Self::LoginRejected => "DEVICE_EVENT_CAUSE_LOGIN_REJECTED",
+            Self::InvalidMessage => "DEVICE_EVENT_CAUSE_INVALID_MESSAGE",
+            Self::InvalidReport => "DEVICE_EVENT_CAUSE_INVALID_REPORT",
+            Self::RequestRejected => "DEVICE_EVENT_CAUSE_REQUEST_REJECTED",
+            Self::CommandSucceeded => "DEVICE_EVENT_CAUSE_COMMAND_SUCCEEDED",
+            Self::CommandFailed => "DEVICE_EVENT_CAUSE_COMMAND_FAILED",
+            Self::WakeFailed => "DEVICE_EVENT_CAUSE_WAKE_FAILED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "DEVICE_EVENT_CAUSE_UNSPECIFIED" => Some(Self::Unspecified),
+            "DEVICE_EVENT_CAUSE_CONNECTED" => Some(Self::Connected),
+            "DEVICE_EVENT_CAUSE_DISCONNECTED" => Some(Self::Disconnected),
+            "DEVICE_EVENT_CAUSE_CLOSED_BY_EDGE" => Some(Self::ClosedByEdge),
+            "DEVICE_EVENT_CAUSE_EDGE_STOPPED" => Some(Self::EdgeStopped),
+            "DEVICE_EVENT_CAUSE_CONNECTION_LOST" => Some(Self::ConnectionLost),
+            "DEVICE_EVENT_CAUSE_KEEP_ALIVE_TIMEOUT" => Some(Self::KeepAliveTimeout),
+            "DEVICE_EVENT_CAUSE_TAKEN_OVER" => Some(Self::TakenOver),
+            "DEVICE_EVENT_CAUSE_EDGE_LOST" => Some(Self::EdgeLost),
+            "DEVICE_EVENT_CAUSE_REGISTRATION_EXPIRED" => Some(Self::RegistrationExpired),
+            "DEVICE_EVENT_CAUSE_WRONG_SECRET" => Some(Self::WrongSecret),
+            "DEVICE_EVENT_CAUSE_BLOCKED" => Some(Self::Blocked),
+            "DEVICE_EVENT_CAUSE_LOGIN_REJECTED" => Some(Self::LoginRejected),
+            "DEVICE_EVENT_CAUSE_INVALID_MESSAGE" => Some(Self::InvalidMessage),
+            "DEVICE_EVENT_CAUSE_INVALID_REPORT" => Some(Self::InvalidReport),
+            "DEVICE_EVENT_CAUSE_REQUEST_REJECTED" => Some(Self::RequestRejected),
+            "DEVICE_EVENT_CAUSE_COMMAND_SUCCEEDED" => Some(Self::CommandSucceeded),
+            "DEVICE_EVENT_CAUSE_COMMAND_FAILED" => Some(Self::CommandFailed),
+            "DEVICE_EVENT_CAUSE_WAKE_FAILED" => Some(Self::WakeFailed),
             _ => None,
         }
     }

@@ -68,8 +68,9 @@ fn an_object_keeps_its_parameters_and_shows_their_new_values() {
             () = async {
                 wait_for_element(&mut application, "deviceInfo", "firmwareVersion", "1.0").await;
                 expect("an object", 201, application.create(MGMT_OBJS, &mgmt_obj("server", SERVER)).await);
-                // An idle device is woken and fetches each change.
-                for value in ["301", "302", "303", "304", "305"] {
+                // An idle device is woken and fetches each change. The last one repeats the value that the resource shows.
+                for value in ["301", "302", "303", "304", "305", "305"] {
+                    device.change(&format!("{SERVER}PeriodicInformInterval"), "900");
                     let changed = format!(
                         "<m2m:mgmtObj xmlns:m2m=\"http://uri.etsi.org/m2m\"><x:PeriodicInformInterval xmlns:x=\"urn:x\">{value}\
                          </x:PeriodicInformInterval></m2m:mgmtObj>"
@@ -78,6 +79,7 @@ fn an_object_keeps_its_parameters_and_shows_their_new_values() {
                     // The response has no document if the shard's leader changes right after the write.
                     let status = application.update(&server, &changed).await.expect("a reply").status;
                     assert!(matches!(status, 200 | 204), "a change: {status}");
+                    assert_eq!(device.value(&format!("{SERVER}PeriodicInformInterval")).unwrap(), value);
                     element_of(&mut application, "server", "URL").await;
                     wait_for_element(&mut application, "server", "PeriodicInformInterval", value).await;
                 }

@@ -89,6 +89,56 @@ fn an_ordering_system_manages_devices_with_a_token() {
 }
 
 #[test]
+fn a_put_changes_only_what_it_mentions() {
+    beside(LIMIT, || async {
+        let cluster = cluster(config(1)).await;
+        let mut ada = Operator::new(&cluster, "ada").await;
+        let added = ada.send("PUT devices/a", r#"{"protocol":"mqtt"}"#, 201).await;
+        let password = added["password"].as_str().unwrap();
+        for body in [r#"{"protocol":"mqtt"}"#, r#"{"labels":{"region":"west"}}"#] {
+            assert_eq!(ada.send("PUT devices/a", body, 200).await["password"], Value::Null, "{body}");
+        }
+        Connection::log_in(cluster.mqtt(0), "a", password).await.unwrap();
+
+        ada.send("PUT devices/a", r#"{"certificate":"plug-a"}"#, 200).await;
+        ada.send("POST devices/a/block", "", 200).await;
+        for body in [r#"{"labels":{"region":"east"}}"#, r#"{"password":"hunter2","certificate":""}"#] {
+            assert_eq!(ada.send("PUT devices/a", body, 200).await["blocked"], true, "{body}");
+        }
+        Connection::log_in(cluster.mqtt(0), "a", "hunter2").await.unwrap_err();
+        assert_eq!(ada.send("GET devices/a", "", 200).await["credentials"]["certificate"], Value::Null);
+    });
+}
+
+#[test]
+fn changes_by_selector_have_a_dry_run() {
+    beside(LIMIT, || async {
+        let cluster = cluster(config(1)).await;
+        let mut ada = Operator::new(&cluster, "ada").await;
+        ada.send("POST devices?protocol=mqtt", "name,password,batch\na,x,7\nb,y,7\nc,z,8\n", 200).await;
+        let preview = ada.send("POST devices/block?where=batch%3D7&dry-run", "", 200).await;
+        assert_eq!(preview, json!({"matches": 2, "examples": ["a", "b"], "warnings": []}));
+        ada.send("POST devices/block", "", 400).await;
+        ada.send("POST devices/block?where=bacth!%3D8", "", 400).await;
+        assert_eq!(ada.send("POST devices/block?where=batch%3D7", "", 200).await["changed"], 2);
+        assert_eq!(
+            ada.send("POST devices/labels?where=state%3Dblocked", r#"{"recall":"yes"}"#, 200).await["changed"],
+            2
+        );
+        let result = ada.send("POST devices/unblock?where=name%3D*", "", 200).await;
+        assert_eq!((&result["changed"], &result["unchanged"]), (&json!(2), &json!(1)));
+
+        let preset = r#"{"where":["recall=yes"],"percent":10,"values":{"a":1,"b":2}}"#;
+        assert_eq!(ada.send("PUT presets/p?dry-run", preset, 200).await["matches"], 2);
+        ada.send("POST presets/p", r#"{"percent":50}"#, 404).await;
+        ada.send("PUT presets/p", preset, 201).await;
+        ada.send("POST presets/p", r#"{"percent":50,"values":{"a":null}}"#, 200).await;
+        let expected = json!([{"name": "p", "where": ["recall=yes"], "percent": 50, "values": {"b": "2"}}]);
+        assert_eq!(ada.send("GET presets", "", 200).await["presets"], expected);
+    });
+}
+
+#[test]
 fn an_import_in_another_encoding_needs_the_parameter() {
     beside(LIMIT, || async {
         let cluster = cluster(config(1)).await;

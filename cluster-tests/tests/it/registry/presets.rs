@@ -66,6 +66,9 @@ fn an_mqtt_device_is_in_sync_while_it_reports_the_desired_values() {
         plug.publish("reported", reported, QoS::AtLeastOnce).await.unwrap();
         until_preset(&cluster, "plugs", "in_sync", 1).await;
         until_listed(&cluster, "--where firmware=1.2 --where region=", &["plug"]).await;
+        // A report adds to the earlier ones.
+        plug.publish("reported", r#"{"firmware":"1.3"}"#, QoS::AtLeastOnce).await.unwrap();
+        until_listed(&cluster, "--where firmware=1.3 --where preset:plugs=in-sync", &["plug"]).await;
         plug.publish("reported", r#"{"interval":5,"mode":"eco"}"#, QoS::AtLeastOnce).await.unwrap();
         until_preset(&cluster, "plugs", "pending", 1).await;
 

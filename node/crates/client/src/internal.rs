@@ -12,7 +12,12 @@ pub use crate::failover::{
     BackupStatus, FailoverStatus, History, NeededKey, history, is_fenced, is_read_only, read_only_reason,
 };
 pub use crate::observe::messages::ReserveMemory;
-pub use crate::registry::{access::device_access, import::restore_device};
+pub use crate::registry::{
+    access::device_access,
+    changes::{edit_preset, find_preset},
+    import::{can_keep_block, restore_device},
+    wide::{WideChange, change_all, check_selector, preview},
+};
 pub use crate::remote_clock::{NodeClocks, RemoteClock};
 pub use crate::usage::{USAGE_TIMEOUT, UsageLine, UsageReport};
 

@@ -1,12 +1,14 @@
 //! The device registry, presets and the audit log, for edges, nodes and `banyan ctl` (docs/decisions/0095).
 //!
 //! This file has the lookups of single devices, and the writes that everything else is made of. `changes` has what an
-//! operator does to a device or a preset, `import` adds devices, and `search` reads all shards.
+//! operator does to a device or a preset, `import` adds devices, `search` reads all shards, and `wide` previews and applies changes
+//! by selector.
 
 pub(crate) mod access;
-mod changes;
+pub(crate) mod changes;
 pub(crate) mod import;
 mod search;
+pub(crate) mod wide;
 
 pub use changes::PRESETS_LEASE;
 pub use search::{AuditFilter, DeviceList, Search};
@@ -83,6 +85,23 @@ impl Registry {
             ),
         };
         Err(RegistryError::Rejected(why))
+    }
+
+    fn uses(&self, feature: LaterFeature) -> bool {
+        self.client.state().map().is_some_and(|map| feature.is_in(&map.features))
+    }
+
+    /// Rejects an operation that a leader of release 0.4.0 would apply only in part.
+    fn check_supported(&self, operation: &v1::RegistryOperation) -> Result<(), RegistryError> {
+        let feature = LaterFeature::FleetOperations;
+        if apply::needs_fleet_operations(operation) && !self.uses(feature) {
+            let why = format!(
+                "this change needs the feature {}; finish the upgrade of the cluster",
+                feature.name()
+            );
+            return Err(RegistryError::Rejected(why));
+        }
+        Ok(())
     }
 
     /// Returns the names of the SCL, once the cluster is known.

@@ -37,7 +37,9 @@ mod outgoing;
 
 pub use answer::Answer;
 pub use blocks::{Block, Blocks, Step as BlockStep};
-pub(crate) use dtls::{CertificateLookup, CertificateOwner, DtlsCounters, DtlsOptions, LoginError};
+pub(crate) use dtls::{
+    CertificateLookup, CertificateOwner, DtlsCounters, DtlsOptions, HandshakeFailure, LoginError,
+};
 pub use dtls::{DtlsListener, KeyFuture, PskLookup};
 pub use formats::{OCTETS, TEXT};
 pub use link::Link;

@@ -192,6 +192,7 @@ impl Inbound for CoapListeners {
                 &credentials.borrow_and_update(),
             )?);
             let owners = CertificateOwners::new(edge, Arc::clone(&removals));
+            let observer = Arc::clone(&keys);
             let options = DtlsOptions {
                 sessions_max: settings.sessions_max,
                 handshakes_per_second: config.limits.handshakes_per_second,
@@ -200,6 +201,9 @@ impl Inbound for CoapListeners {
                 certificates: settings
                     .read_certificates(config.client_policy(None))?
                     .map(|files| (files, Box::new(owners) as _)),
+                on_failure: Box::new(move |identity, peer, failure| {
+                    observer.record_failure(identity, peer, failure)
+                }),
             };
             let listener =
                 DtlsListener::with_options(Arc::clone(&port.socket), Arc::clone(&keys) as _, options)?;

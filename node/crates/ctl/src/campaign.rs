@@ -1,19 +1,22 @@
 //! `banyan ctl campaign`: executes a command on many devices.
 
+mod targets;
+
 use crate::{
     CtlError, NodeArguments,
     output::Output,
-    registry::{self, failed},
+    registry,
+    review::Review,
     table::table,
     tree::{Tree, missing},
 };
-use banyan_client::registry::Search;
 use banyan_model::{Body, Method, Path, Representation, ResourceType, Value, value::Element};
-use banyan_registry::Selector;
-use clap::{Args, Subcommand};
+use banyan_registry::times;
+use clap::{Args, Subcommand, value_parser};
 use futures_util::{StreamExt, TryStreamExt, future::ready, stream};
 use serde::Serialize;
 use serde_json::json;
+use targets::Targets;
 
 const NAMESPACE: &str = "urn:banyan:campaign";
 const SEARCH_STRING: &str = "banyan:campaign";
@@ -60,6 +63,7 @@ pub(crate) struct Start {
     #[arg(long)]
     command: String,
     /// Command arguments, each as name=value
+    #[arg(value_parser = argument)]
     arguments: Vec<String>,
     /// Firmware version that a device must report to count as a success; devices that already run it are skipped
     #[arg(long, value_name = "VERSION")]
@@ -68,23 +72,25 @@ pub(crate) struct Start {
     #[arg(long, value_name = "firmware=VERSION", value_parser = firmware, conflicts_with = "target_version")]
     expect: Option<String>,
     /// Stages as percentages of the devices; each stage starts when the previous one has succeeded
-    #[arg(long, value_delimiter = ',', default_value = "1,10,100", value_name = "PERCENT")]
+    #[arg(long, value_delimiter = ',', default_value = "1,10,100", value_name = "PERCENT", value_parser = value_parser!(u32).range(1..=100))]
     stages: Vec<u32>,
     /// Maximum number of devices that execute the command concurrently
-    #[arg(long, default_value_t = 50, value_name = "DEVICES")]
+    #[arg(long, default_value_t = 50, value_name = "DEVICES", value_parser = value_parser!(u32).range(..=1_000))]
     at_once: u32,
     /// Stop the campaign when the failure rate exceeds this percentage
-    #[arg(long, default_value_t = 5, value_name = "PERCENT")]
+    #[arg(long, default_value_t = 5, value_name = "PERCENT", value_parser = value_parser!(u32).range(..=100))]
     stop_above: u32,
     /// Number of attempts per device
-    #[arg(long, default_value_t = 1)]
+    #[arg(long, default_value_t = 1, value_parser = value_parser!(u32).range(..=10))]
     tries: u32,
     /// Timeout in minutes for a device to fetch the command, and again to complete it
-    #[arg(long, default_value_t = 60)]
+    #[arg(long, default_value_t = 60, value_parser = value_parser!(u32).range(..=7 * 24 * 60))]
     minutes: u32,
     /// Daily time window (UTC) in which devices receive the command, such as 01:00-05:00
-    #[arg(long)]
+    #[arg(long, value_parser = window)]
     window: Option<String>,
+    #[command(flatten)]
+    review: Review,
     #[command(flatten)]
     node: NodeArguments,
 }
@@ -107,20 +113,33 @@ fn firmware(text: &str) -> Result<String, &'static str> {
     version.map(str::to_owned).ok_or("expected firmware=VERSION")
 }
 
+fn argument(text: &str) -> Result<String, &'static str> {
+    if text.contains('=') { Ok(text.to_owned()) } else { Err("expected name=value") }
+}
+
+fn window(text: &str) -> Result<String, String> {
+    times::window(text).map(|_| text.to_owned())
+}
+
 async fn begin(start: Start, output: Output) -> Result<(), CtlError> {
     let (tree, registry) = registry::open(&start.node).await?;
     let mut devices: Vec<_> = start.conditions.iter().map(|condition| ("where", condition.clone())).collect();
-    if let Some(group) = &start.group {
-        let group = Path::scl_base().child("groups").child(group.as_str());
-        tree.retrieve(&group).await?.ok_or_else(|| missing(&group))?;
-        devices.push(("group", tree.scl.address(&group)));
-    } else {
-        Selector::parse_stored(&start.conditions).map_err(CtlError::NotPlaced)?;
-        let search = Search::for_campaign(&start.conditions);
-        if registry.list(&search, None, 1).await.map_err(failed)?.devices.is_empty() {
-            let why = "no managed device matches; check the conditions with `banyan ctl device list`";
-            return Err(CtlError::NotPlaced(why.to_owned()));
+    let targets = match &start.group {
+        Some(group) => {
+            let group = Path::scl_base().child("groups").child(group.as_str());
+            devices.push(("group", tree.scl.address(&group)));
+            Targets::of_group(&tree, &group).await?
         }
+        None => Targets::of_selector(&registry, &start.conditions, start.review).await?,
+    };
+    if start.review.force {
+        devices.push(("force", "true".to_owned()));
+    } else {
+        targets.check_command(&tree, &start.command).await?;
+    }
+    let question = format!("Send them the command {}?", start.command);
+    if !start.review.confirm(&targets.preview.to_json(&targets.warnings), &question, output)? {
+        return Ok(());
     }
     let stages: Vec<String> = start.stages.iter().map(u32::to_string).collect();
     let arguments = start.arguments.into_iter().map(|argument| ("argument", argument));
@@ -148,7 +167,7 @@ async fn begin(start: Start, output: Output) -> Result<(), CtlError> {
     campaign.set("searchStrings", Value::List(vec![SEARCH_STRING.to_owned()]));
     campaign.set("##other", Value::Any(Element { children, ..Element::default() }));
     tree.ask(Method::Create, &collection(), Body::Representation(campaign)).await?;
-    output.print(json!({ "campaign": start.name }), || {
+    output.print(json!({ "campaign": start.name, "matches": targets.preview.matches }), || {
         format!("started; to see the progress, run: banyan ctl campaign show {}\n", start.name)
     })
 }
@@ -259,6 +278,12 @@ fn texts(elements: &[Element], name: &str) -> Vec<String> {
 async fn switch(campaign_name: CampaignName, state: &str, output: Output) -> Result<(), CtlError> {
     let tree = Tree::open(&campaign_name.node).await?;
     let at = path(&campaign_name.name);
+    let summary = Summary::read(&tree, &campaign_name.name).await?;
+    if state == "running" && summary.is_some_and(|summary| summary.state == "stopped") {
+        let why =
+            "a stopped campaign cannot be resumed; remove the cause of its failures, and start a new one";
+        return Err(CtlError::NotPlaced(why.to_owned()));
+    }
     let mut campaign = tree.retrieve(&at).await?.ok_or_else(|| missing(&at))?;
     let others = campaign.elements().iter().filter(|element| element.name != "state").cloned();
     let children = others.chain([element(("state", state.to_owned()))]).collect();

@@ -9,6 +9,7 @@ pub(crate) mod root_keys;
 mod scls;
 mod secrets;
 mod wakes;
+mod wide;
 
 use crate::{
     CtlError, NodeArguments,
@@ -23,6 +24,7 @@ use banyan_model::{
     Body, Method, Path, Representation, StatusCode, Value, command_values,
     query::{DEVICE_INFO, OpenCommand},
 };
+use banyan_program::clock;
 use banyan_proto::v1::{DeviceView, RefusedDevice};
 use banyan_registry::Protocol;
 use clap::{Args, Subcommand};
@@ -41,7 +43,7 @@ pub(crate) enum Command {
     ///
     /// Example: banyan ctl device import factory.csv --protocol mqtt --label region=north
     Import(import::Import),
-    /// Show a device's state, description, desired values and pending commands
+    /// Show a device's state, description, desired values, pending commands and history, and why it fails
     Show {
         /// Name of the device
         #[arg(value_name = "DEVICE")]
@@ -81,9 +83,11 @@ pub(crate) enum Command {
     /// Give a device a new secret; a TR-069 device receives it in its next session
     Rotate(secrets::Rotate),
     /// Reject all credentials of a device, and close its connections at every edge; its data is kept
-    Block(Named),
+    ///
+    /// Example: banyan ctl device block --where batch=7 --dry-run
+    Block(wide::Devices),
     /// Accept the credentials of a blocked device again
-    Unblock(Named),
+    Unblock(wide::Devices),
     /// Block a device, and also revoke its root keys and tokens
     Remove(Named),
     /// Delete a device or a gateway with its credentials and all its data
@@ -91,12 +95,12 @@ pub(crate) enum Command {
     /// Set or remove labels
     ///
     /// Example: banyan ctl device label box-7 region=south pilot-
-    Label(Edits),
+    Label(wide::Labels),
     /// Set or remove desired values that override the presets
     ///
     /// Example: banyan ctl device set box-7 Device.WiFi.SSID.1.SSID=cellar
     Set(Edits),
-    /// List devices that the edges recently rejected, with the reason
+    /// List the clients that the edges recently rejected, including those that are not in the registry
     #[command(name = "rejected", alias = "strangers")]
     Strangers(NodeArguments),
     /// Execute a command on a device and wait until it completes
@@ -138,11 +142,11 @@ pub(crate) async fn run(command: Command, output: Output) -> Result<(), CtlError
         Command::Import(file) => import::import(file, output).await,
         Command::Add(add) => secrets::add(add, output).await,
         Command::Rotate(rotate) => secrets::rotate(rotate, output).await,
-        Command::Block(named) => access::block(named, output).await,
-        Command::Unblock(named) => access::unblock(named, output).await,
+        Command::Block(devices) => wide::block(devices, output).await,
+        Command::Unblock(devices) => wide::unblock(devices, output).await,
         Command::Remove(named) => access::remove(named, output).await,
         Command::Delete(named) => access::delete(named, output).await,
-        Command::Label(edits) => access::label(edits, output).await,
+        Command::Label(labels) => wide::label(labels, output).await,
         Command::Set(edits) => access::set(edits, output).await,
         Command::Strangers(node) => strangers(&node, output).await,
         Command::Run(run) => execute(run, output).await,
@@ -152,14 +156,17 @@ pub(crate) async fn run(command: Command, output: Output) -> Result<(), CtlError
 async fn show(scl: &str, node: &NodeArguments, output: Output) -> Result<(), CtlError> {
     let (tree, registry) = registry::open(node).await?;
     let view = if registry.is_in_use() { registry.device(scl).await.map_err(failed)? } else { None };
-    let details =
-        view.as_ref().map_or_else(|| json!({}), |view| banyan_registry::show::details(view, &tree.scl));
+    let details = view
+        .as_ref()
+        .map_or_else(|| json!({}), |view| banyan_registry::show::details(view, &tree.scl, clock::now_ms()));
+    let history = record::history(&details);
     let is_application = |view: &&DeviceView| {
         view.record.as_ref().is_some_and(|own| !Protocol::stored(&own.protocol).is_managed())
     };
     if let Some(view) = view.as_ref().filter(is_application) {
-        return output
-            .print(details, || table(&["device", scl], record::rows(view, true)) + &record::desired(view));
+        return output.print(details, || {
+            table(&["device", scl], record::rows(view, true)) + &record::desired(view) + &history
+        });
     }
     let mgmt_objs = mgmt_objs(scl);
     let described = tree.retrieve(&mgmt_objs.child(DEVICE_INFO)).await?;
@@ -225,7 +232,7 @@ async fn show(scl: &str, node: &NodeArguments, output: Output) -> Result<(), Ctl
                 running.iter().map(row).collect(),
             ));
         }
-        text
+        text + &history
     })
 }
 

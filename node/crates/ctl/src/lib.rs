@@ -32,6 +32,7 @@ mod recover;
 mod registry;
 mod renamed;
 mod restore;
+mod review;
 mod saf;
 mod sealed;
 pub mod secrets;

@@ -3,11 +3,16 @@
 use crate::{
     CtlError, NodeArguments,
     output::Output,
-    registry::{self, failed},
+    registry::{self, Edit, failed},
+    review::Review,
     table::{or_dash, table},
 };
-use banyan_proto::v1::{DeviceValue, Preset, RegistryStatus};
-use banyan_registry::{show, values};
+use banyan_client::{
+    internal::{edit_preset, find_preset, preview},
+    registry::{Registry, RegistryError, Search},
+};
+use banyan_proto::v1::{DeviceValue, EditPreset, Preset, RegistryStatus};
+use banyan_registry::{presets, show, values};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
@@ -17,6 +22,10 @@ pub(crate) enum Command {
     ///
     /// Example: banyan ctl preset put time --where model=HG-1 Device.Time.NTPServer1=ntp.example.net
     Put(Put),
+    /// Change some parts of a preset, and keep the others
+    ///
+    /// Example: banyan ctl preset set time --percent 50
+    Set(Set),
     /// Show a preset, and how many devices have its values
     Show(Named),
     /// List the presets; a later one overrides an earlier one
@@ -40,6 +49,27 @@ pub(crate) struct Put {
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(..=100))]
     percent: u32,
     #[command(flatten)]
+    review: Review,
+    #[command(flatten)]
+    node: NodeArguments,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct Set {
+    /// Name of the preset
+    name: String,
+    /// NAME=VALUE sets a value, and NAME- removes it
+    #[arg(value_name = "NAME=VALUE", value_parser = registry::edit, required_unless_present_any = ["conditions", "percent"])]
+    edits: Vec<Edit>,
+    /// KEY=VALUE, KEY!=VALUE or KEY=PREFIX*; can be repeated, and replaces all conditions of the preset
+    #[arg(long = "where", value_name = "CONDITION")]
+    conditions: Vec<String>,
+    /// Share of the matching devices that get the values; raising it only adds devices
+    #[arg(long, value_parser = clap::value_parser!(u32).range(..=100))]
+    percent: Option<u32>,
+    #[command(flatten)]
+    review: Review,
+    #[command(flatten)]
     node: NodeArguments,
 }
 
@@ -53,19 +83,8 @@ pub(crate) struct Named {
 
 pub(crate) async fn run(command: Command, output: Output) -> Result<(), CtlError> {
     match command {
-        Command::Put(Put { name, values, conditions, percent, node }) => {
-            let (_, registry) = registry::open(&node).await?;
-            let result =
-                registry.put_preset(Preset { name: name.clone(), conditions, percent, values }).await;
-            let state = match result.map_err(failed)?.status() {
-                RegistryStatus::Created => "created",
-                RegistryStatus::Changed => "replaced",
-                _ => "unchanged",
-            };
-            output.print(json!({ "preset": name, "state": state }), || {
-                format!("{state}; to see the progress, run: banyan ctl preset show {name}\n")
-            })
-        }
+        Command::Put(options) => put(options, output).await,
+        Command::Set(options) => set(options, output).await,
         Command::Show(Named { name, node }) => {
             let (_, registry) = registry::open(&node).await?;
             let (preset, status) = registry.preset_status(&name).await.map_err(failed)?;
@@ -95,6 +114,76 @@ pub(crate) async fn run(command: Command, output: Output) -> Result<(), CtlError
             output.print(json!({ "preset": name, "state": "deleted" }), || "deleted\n".to_owned())
         }
     }
+}
+
+async fn put(
+    Put { name, values, conditions, percent, review, node }: Put,
+    output: Output,
+) -> Result<(), CtlError> {
+    let (_, registry) = registry::open(&node).await?;
+    let preset = Preset { name: name.clone(), conditions, percent, values };
+    let stored = find_preset(&registry, &name).await.map_err(failed)?;
+    let Some(matches) = confirm(&registry, (&preset, stored.as_ref()), review, output).await? else {
+        return Ok(());
+    };
+    let state = match registry.put_preset(preset).await.map_err(failed)?.status() {
+        RegistryStatus::Created => "created",
+        RegistryStatus::Changed => "replaced",
+        _ => "unchanged",
+    };
+    print_state(&name, state, matches, output)
+}
+
+async fn set(
+    Set { name, edits, conditions, percent, review, node }: Set,
+    output: Output,
+) -> Result<(), CtlError> {
+    let (_, registry) = registry::open(&node).await?;
+    let edit = EditPreset {
+        has_conditions: !conditions.is_empty(),
+        conditions,
+        percent,
+        values: Some(registry::edits(edits)),
+    };
+    let stored = find_preset(&registry, &name).await.map_err(failed)?;
+    let stored = stored.ok_or_else(|| failed(RegistryError::NotFound(format!("preset {name}"))))?;
+    let preset = presets::edited(stored.clone(), edit.clone()).map_err(CtlError::NotPlaced)?;
+    let Some(matches) = confirm(&registry, (&preset, Some(&stored)), review, output).await? else {
+        return Ok(());
+    };
+    let is_changed =
+        edit_preset(&registry, &name, edit).await.map_err(failed)?.status() == RegistryStatus::Changed;
+    print_state(&name, if is_changed { "changed" } else { "unchanged" }, matches, output)
+}
+
+/// Checks and previews a preset that replaces `stored`. Returns the number of matching devices, or `None` after a dry run.
+async fn confirm(
+    registry: &Registry,
+    (preset, stored): (&Preset, Option<&Preset>),
+    review: Review,
+    output: Output,
+) -> Result<Option<u64>, CtlError> {
+    presets::check(preset).map_err(CtlError::NotPlaced)?;
+    let is_known = stored.is_some_and(|stored| stored.conditions == preset.conditions);
+    let mut warnings = if is_known { Vec::new() } else { review.check(registry, &preset.conditions).await? };
+    if let Some(stored) = stored.filter(|stored| !is_known && !stored.conditions.is_empty()) {
+        warnings.push(format!("this replaces the selector {}", stored.conditions.join(" ")));
+    }
+    let search = Search::new(preset.conditions.clone());
+    let preview = preview(registry, &search, |protocol| presets::has_values_for(preset, protocol))
+        .await
+        .map_err(failed)?;
+    let question = match preset.percent {
+        100 => "Give them these values?".to_owned(),
+        percent => format!("Give {percent}% of them these values?"),
+    };
+    Ok(review.confirm(&preview.to_json(&warnings), &question, output)?.then_some(preview.matches))
+}
+
+fn print_state(name: &str, state: &str, matches: u64, output: Output) -> Result<(), CtlError> {
+    output.print(json!({ "preset": name, "state": state, "matches": matches }), || {
+        format!("{state}; to see the progress, run: banyan ctl preset show {name}\n")
+    })
 }
 
 fn shown(preset: &Preset, status: &Value) -> String {

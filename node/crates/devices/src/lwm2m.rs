@@ -20,6 +20,7 @@ mod bootstrap;
 mod notifications;
 mod order;
 mod registrations;
+mod traced;
 mod values;
 
 mod commands;

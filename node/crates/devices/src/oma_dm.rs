@@ -19,13 +19,18 @@ use crate::{
     config,
     server::service::Devices,
 };
-use banyan_edge_core::presence::SESSION_ONLINE_FOR;
+use banyan_edge_core::presence::{Cause, SESSION_ONLINE_FOR};
 use banyan_http::Response;
 use banyan_management::{
+    common::CommandKind,
     cwmp::SessionPlan,
     dm::{self, NextStep, Request, Scheme, Session, UnsentReason, Work},
+    edit::Outcome,
 };
-use banyan_model::{Path, Scl, query::DeviceState};
+use banyan_model::{
+    Path, Scl,
+    query::{DeviceState, OpenCommand},
+};
 use banyan_net::{Peer, Source};
 use banyan_program::internal::process_in_turn;
 use banyan_registry::Protocol;
@@ -184,6 +189,15 @@ struct OpenSession {
     trace: Trace,
     presets: PresetRound,
     last_used: Instant,
+}
+
+/// Returns true if a device has accepted a factory reset.
+fn is_reset(outcome: &Outcome, state: &DeviceState) -> bool {
+    let Outcome::Ended(end) = outcome else { return false };
+    let is_reset = |open: &OpenCommand| {
+        open.path.name() == Some(&end.key) && CommandKind::of(&open.cmd_type) == Some(CommandKind::Reset)
+    };
+    end.fault.is_none() && state.commands.iter().any(is_reset)
 }
 
 /// Returns true for an OMA DM message.
@@ -364,6 +378,7 @@ impl Devices {
         if !std::mem::replace(&mut open.is_refused, true) {
             self.metrics.sessions.refused.inc();
             warn!(user = open.user, source = %open.connection, why, "device authentication failed");
+            self.guard.presence().record(&open.device, Cause::LoginRejected, why, Some(open.connection));
         }
     }
 
@@ -376,6 +391,12 @@ impl Devices {
                 let mut state = state.map_err(|error| error.to_string())?;
                 info!(device = %open.device, "OMA DM device authenticated");
                 self.guard.presence().contact(&open.device, Protocol::OmaDm, SESSION_ONLINE_FOR);
+                self.guard.presence().record(
+                    &open.device,
+                    Cause::Connected,
+                    "OMA DM session",
+                    Some(open.connection),
+                );
                 self.metrics.strangers.remove(&dm_device(&open.user), open.connection);
                 open.trace = Trace::take(&mut state.changes);
                 let plan = SessionPlan {
@@ -407,6 +428,14 @@ impl Devices {
                 next => next,
             };
             let outcomes = open.presets.take_outcomes(work.take_outcomes());
+            // Unlike with the other protocols, no later session shows that the device has lost its values.
+            if outcomes.iter().any(|outcome| is_reset(outcome, state)) {
+                open.presets.discard_results();
+                self.results
+                    .record_reset(&open.device, Protocol::OmaDm)
+                    .await
+                    .map_err(|error| error.to_string())?;
+            }
             self.results.store_outcomes(scl, &open.device, state, outcomes).await?;
             if let NextStep::Send(commands) = next {
                 return Ok(commands);

@@ -113,10 +113,9 @@ impl Inbound for DeviceListeners {
         self.hooks = Some(Arc::new(Hooks { client: hook_client, addresses: settings.hooks()? }));
         let Some(datagrams) = self.datagrams.clone() else { return Ok(()) };
         let registry = Arc::new(Registry::new(client.clone()));
-        let devices = Arc::clone(edge.guard.accounts());
         let logins = Arc::new(Logins::new(
             edge.guard.credentials(),
-            devices,
+            Arc::clone(&edge.guard),
             Arc::clone(&registry),
             Arc::clone(metrics),
         ));
@@ -171,6 +170,7 @@ impl Inbound for DeviceListeners {
                 logins: Arc::clone(logins),
                 datagrams: Arc::clone(datagrams),
                 hooks: Arc::clone(hooks),
+                presence: Arc::clone(edge.guard.presence()),
                 metrics: Arc::clone(&self.metrics),
             }));
         }

@@ -26,16 +26,17 @@ use crate::{
         service::Devices,
     },
 };
-use banyan_edge_core::presence::SESSION_ONLINE_FOR;
+use banyan_edge_core::presence::{Cause, SESSION_ONLINE_FOR};
 use banyan_http::Response;
 use banyan_management::{
     cwmp::{Envelope, Event, Inform, Message, Parameter, Session, SessionPlan, Step},
     edit::Change,
+    internal,
 };
 use banyan_model::{Path, Scl};
 use banyan_net::{Peer, Source};
 use banyan_program::internal::process_in_turn;
-use banyan_registry::Protocol;
+use banyan_registry::{Protocol, wildcards::Instances};
 use bytes::Bytes;
 use http::{HeaderValue, StatusCode, header, request::Parts};
 use std::{mem, sync::Arc};
@@ -138,6 +139,13 @@ impl Devices {
             return try_later("the cluster did not respond");
         }
         self.guard.presence().contact(&device, Protocol::Tr069, SESSION_ONLINE_FOR);
+        let has_booted = inform.events.iter().any(|event| event.code == "1 BOOT");
+        let session_kind = match (is_new, has_booted) {
+            (true, _) => "TR-069 session after a factory reset or a new server address",
+            (_, true) => "TR-069 session after a boot",
+            _ => "TR-069 session",
+        };
+        self.guard.presence().record(&device, Cause::Connected, session_kind, Some(peer.address));
         let new_password = self.logins.login_to_send(&device, peer).await.map(|(user, password)| {
             // The registry may not know the user name that goes with a credential from elsewhere.
             let user = (!matches!(proof, SessionCredential::Account(_))).then(|| (USER.to_owned(), user));
@@ -269,14 +277,22 @@ impl Devices {
         match self.session_of(scl, head, peer).await {
             Ok(mut open) if open.session.is_asking() => {
                 warn!(device = %open.device, why, "skipped an unreadable device response");
+                self.guard.presence().record(&open.device, Cause::InvalidMessage, why, Some(peer.address));
                 open.trace.add_received(why);
                 let step = open.session.skip(why);
                 return self.continue_session(scl, open, step).await;
             }
-            Ok(open) => self.sessions.put_back(open),
+            Ok(open) => {
+                self.guard.presence().record(&open.device, Cause::InvalidMessage, why, Some(peer.address));
+                self.sessions.put_back(open);
+            }
             // Send the challenge, because an authenticated device may send larger messages.
             Err(response) if status == StatusCode::PAYLOAD_TOO_LARGE => return *response,
-            Err(_) => {}
+            Err(_) => {
+                if let Ok(Some(device)) = self.logins.logged_in_device(scl, head, peer).await {
+                    self.guard.presence().record(&device, Cause::InvalidMessage, why, Some(peer.address));
+                }
+            }
         }
         warn!(source = %peer.address, why, "rejected a device message");
         plain(status, why)
@@ -307,9 +323,15 @@ impl Devices {
                 Step::End if !open.presets.has_started() => {
                     // The Inform alone has only a part of the description, which would replace better facts.
                     let description = if open.describes { open.session.objects() } else { Vec::new() };
-                    let changes =
+                    open.presets.unexpanded =
                         self.results.start_presets(&open.device, &description, &mut open.presets).await;
-                    open.session.ensure(changes)
+                    Step::End
+                }
+                Step::End if !open.presets.unexpanded.is_empty() => {
+                    match open.presets.expand(|table| known_instances(&open.session, table)) {
+                        Ok(changes) => open.session.ensure(changes),
+                        Err(tables) => internal::list_instances(&mut open.session, tables),
+                    }
                 }
                 Step::End => return self.end_session(scl, open).await,
             }
@@ -329,6 +351,14 @@ impl Devices {
             Ok(()) => plain(StatusCode::NO_CONTENT, ""),
             Err(unstored) => unstored.response(),
         }
+    }
+}
+
+fn known_instances(session: &Session, table: &str) -> Instances {
+    match internal::instances(session, table) {
+        Some(Some(numbers)) => Instances::Listed(numbers.to_vec()),
+        Some(None) => Instances::NoTable,
+        None => Instances::Unknown,
     }
 }
 

@@ -10,11 +10,13 @@
 //! | `reload`, `removed_devices` | keep the credentials in the settings current |
 //! | `tokens`, `issuers` | the cluster's tokens, and JSON Web Tokens |
 //! | `accounts`, `hashed_passwords`, `device_identity` | the credentials in the registry |
+//! | `failures` | adds failed logins and rejected requests to the histories of devices |
 //! | `removals`, `unless_blocked` | apply blocks to clients with other credentials |
 //! | `revocable_cache`, `stores` | cache the cluster's responses, and detect when a credential becomes invalid |
 
 mod accounts;
 mod device_identity;
+mod failures;
 mod hashed_passwords;
 mod identity;
 mod issuers;
@@ -32,6 +34,7 @@ mod unless_blocked;
 
 pub use accounts::{Account, Accounts, CredentialId, DeviceLogin, Verdict};
 pub use banyan_http::identity::CredentialWatch;
+pub use failures::is_client_fault;
 pub(crate) use issuers::check_issuer;
 pub(crate) use pages::host_header;
 pub use reload::follow_file;

@@ -7,7 +7,7 @@ mod requests;
 mod strangers;
 
 pub use history::{History, Totals};
-pub(crate) use rate_limited_log::RateLimitedLog;
+pub use rate_limited_log::RateLimitedLog;
 pub use requests::{CountingService, OneM2mOutcome};
 pub use strangers::RejectedDevices;
 

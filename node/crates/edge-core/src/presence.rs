@@ -1,16 +1,24 @@
-//! Tells the shards' leaders which devices are connected to this edge, and which have just had a contact.
+//! Tells the shards' leaders which devices are connected to this edge, which have just had a contact, and what has happened to them.
 //!
 //! Changes are collected for a second, so the number of reports does not depend on the number of packets. A leader keeps
 //! them in memory. When it responds with a new epoch, it has lost them, and the edge reports everything again.
 
+mod events;
+
+pub use banyan_proto::v1::DeviceEventCause as Cause;
+
 use banyan_client::{Client, registry::Registry};
 use banyan_model::{Path, path::Slot};
+use banyan_program::{clock, machine};
 use banyan_proto::v1;
-use banyan_registry::{Protocol, device};
+use banyan_registry::{Protocol, device, history};
+use events::EventQueue;
 use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
+    fmt,
+    net::SocketAddr,
     ops::Bound,
     sync::Arc,
     time::Duration,
@@ -38,7 +46,16 @@ pub struct Presence {
     client: Client,
     registry: Registry,
     edge: u64,
+    /// The name under which histories show this edge.
+    name: String,
     table: Mutex<Table>,
+    events: Mutex<EventQueue>,
+}
+
+impl fmt::Debug for Presence {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Presence").field("edge", &self.edge).finish_non_exhaustive()
+    }
 }
 
 /// A device's slot, its name, and true if it is an scl.
@@ -83,7 +100,9 @@ impl Presence {
             registry: Registry::new(client.clone(), TIMEOUT),
             client,
             edge: rand::random(),
+            name: machine::host_name(),
             table: Mutex::default(),
+            events: Mutex::default(),
         }
     }
 
@@ -108,6 +127,30 @@ impl Presence {
         Some(Connected { presence: Arc::clone(self), key })
     }
 
+    /// Records that an application has stored a message on `reported` with the request that was its last contact.
+    pub(crate) fn has_reported(&self, device: &Path) {
+        let Some(key) = key(device, Protocol::Http) else { return };
+        let Table { devices, changed, .. } = &mut *self.table.lock();
+        if let Some(entry) = devices.get_mut(&key) {
+            entry.has_reported = true;
+            changed.insert(key);
+        }
+    }
+
+    /// Adds an event to the history of the device that a resource represents. Ignores a resource that is no device. `detail` must
+    /// not contain a secret.
+    pub fn record(&self, device: &Path, cause: Cause, detail: &str, source: Option<SocketAddr>) {
+        if let Some(key) = key(device, Protocol::Http).or_else(|| key(device, Protocol::Tr069)) {
+            self.events.lock().add(key, event(cause, detail, source, clock::now_ms()));
+        }
+    }
+
+    /// Like [`Presence::record`], for the device with this address.
+    pub fn record_for(&self, entity: &str, cause: Cause, detail: &str, source: SocketAddr) {
+        let device = self.client.map().borrow().as_ref().and_then(|map| map.scl.local_path(entity));
+        device.inspect(|device| self.record(device, cause, detail, Some(source)));
+    }
+
     /// Reports until the edge stops, and then tells the leaders that its devices are gone.
     pub async fn run(self: Arc<Self>, stop: CancellationToken) {
         let mut reported: HashMap<Slots, Reported> = HashMap::new();
@@ -116,9 +159,16 @@ impl Presence {
                 sleep(TICK).await;
                 if !self.registry.is_in_use() {
                     self.table.lock().changed.clear();
+                    *self.events.lock() = EventQueue::default();
                 }
                 if round % 30 == 0 {
                     self.table.lock().forget_old();
+                    if let events @ 1.. = std::mem::take(&mut self.events.lock().dropped) {
+                        warn!(
+                            events,
+                            "dropped device events, because the cluster did not take them; check the nodes"
+                        );
+                    }
                 }
                 let report = |slots| {
                     let last = reported.get(&slots).copied();
@@ -134,7 +184,12 @@ impl Presence {
         // A report without an epoch replaces all earlier ones.
         let farewells = stream::iter(reported.into_keys()).for_each_concurrent(SHARDS_MAX, |slots| {
             let presence = &self;
-            async move { _ = presence.send(slots, 0, Vec::new()).await }
+            let events = events::message(&self.events.lock().take(slots));
+            async move {
+                _ = presence
+                    .send(slots, v1::PresenceReport { events, is_last: true, ..Default::default() })
+                    .await
+            }
         });
         if timeout(TICK / 2, farewells).await.is_err() {
             debug!("some shards were not told that this edge stops");
@@ -146,20 +201,31 @@ impl Presence {
         let map = self.client.map().borrow().clone().filter(|_| self.registry.is_in_use());
         let table = self.table.lock();
         let shards = map.iter().flat_map(|map| &map.shards.shards).map(|shard| (shard.first, shard.last));
-        shards.filter(|slots| table.devices.range(range(*slots)).next().is_some()).collect()
+        let events = self.events.lock();
+        shards
+            .filter(|slots| table.devices.range(range(*slots)).next().is_some() || events.has_any(*slots))
+            .collect()
     }
 
     /// Sends a shard its changes, or a heartbeat if one is due.
     async fn report(&self, slots: Slots, mut last: Option<Reported>) -> Option<Reported> {
         loop {
             let (keys, contacts) = self.table.lock().take_changes(slots);
-            if contacts.is_empty() && last.is_some_and(|last| last.at.elapsed() < HEARTBEAT) {
+            let is_full = contacts.len() == CONTACTS_MAX;
+            // Contacts go first, because the first one creates the record that a history needs.
+            let batch = if is_full { Vec::new() } else { self.events.lock().take(slots) };
+            if contacts.is_empty()
+                && batch.is_empty()
+                && last.is_some_and(|last| last.at.elapsed() < HEARTBEAT)
+            {
                 return last;
             }
-            let is_full = contacts.len() == CONTACTS_MAX;
+            let is_full = is_full || events::is_full(&batch);
             let epoch = last.map_or(0, |last| last.epoch);
             let has_reported: Vec<bool> = contacts.iter().map(|contact| contact.has_reported).collect();
-            let response = self.send(slots, epoch, contacts).await;
+            let report =
+                v1::PresenceReport { epoch, contacts, events: events::message(&batch), ..Default::default() };
+            let response = self.send(slots, report).await;
             let mut table = self.table.lock();
             let Some(new_epoch) = response else {
                 for (key, has_reported) in keys.into_iter().zip(has_reported) {
@@ -170,6 +236,7 @@ impl Presence {
                         .for_each(|entry| entry.has_reported |= has_reported);
                     table.changed.insert(key);
                 }
+                self.events.lock().put_back(batch);
                 return last;
             };
             last = Some(Reported { epoch: new_epoch, at: Instant::now() });
@@ -186,13 +253,15 @@ impl Presence {
         }
     }
 
-    async fn send(
-        &self,
-        (first, last): Slots,
-        epoch: u64,
-        contacts: Vec<v1::PresenceContact>,
-    ) -> Option<u64> {
-        let report = v1::PresenceReport { edge: self.edge, epoch, last_slot: last.0, contacts };
+    async fn send(&self, (first, last): Slots, report: v1::PresenceReport) -> Option<u64> {
+        let edge_name = self.name.clone();
+        let report = v1::PresenceReport {
+            edge: self.edge,
+            edge_name,
+            last_slot: last.0,
+            sent_ms: clock::now_ms(),
+            ..report
+        };
         let response = self.registry.report_presence(first, report).await;
         response
             .inspect_err(|error| debug!(%error, "failed to report the presence of devices; retrying"))
@@ -252,6 +321,11 @@ impl Table {
 }
 
 impl Connected {
+    /// Adds an event at a time to the device's history.
+    pub fn record(&self, cause: Cause, detail: &str, source: SocketAddr, at_ms: i64) {
+        self.presence.events.lock().add(self.key.clone(), event(cause, detail, Some(source), at_ms));
+    }
+
     /// Records that the device has stored a message on `reported`.
     pub fn has_reported(&self) {
         self.presence.table.lock().touch(self.key.clone(), Protocol::Mqtt).has_reported = true;
@@ -266,6 +340,11 @@ impl Drop for Connected {
         entry.connections -= 1;
         table.connected -= usize::from(entry.connections == 0);
     }
+}
+
+fn event(cause: Cause, detail: &str, source: Option<SocketAddr>, at_ms: i64) -> v1::DeviceEvent {
+    let source = source.map(|source| source.ip().to_canonical().to_string());
+    history::event(cause, detail, source.unwrap_or_default(), at_ms)
 }
 
 fn key(device: &Path, protocol: Protocol) -> Option<DeviceKey> {

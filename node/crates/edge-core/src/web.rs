@@ -1,5 +1,6 @@
 //! The resource tree over HTTP, for all listeners that offer it.
 
+mod attempt;
 mod cors;
 mod devices;
 mod welcome;
@@ -122,6 +123,7 @@ impl WebService {
                        another SCL with ?targetID=";
             return refusal(&request, Refusal::new(StatusCode::NotFound, why));
         }
+        let attempt = attempt::Attempt::of(&request, peer);
         let mut response = match binding {
             Ok(binding) => match (self.early_response(binding, &request, peer), self.api_for(&request)) {
                 (Some(answer), _) => answer,
@@ -138,6 +140,9 @@ impl WebService {
             },
             Err(_) => cluster_unknown(&request),
         };
+        if let Some((attempt, binding)) = attempt.zip(self.binding.get()) {
+            attempt.finish(&binding.handler().guard, peer, &response);
+        }
         if let Some(origin) = page {
             Cors::expose(origin, &mut response);
         }

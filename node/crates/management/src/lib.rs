@@ -26,4 +26,6 @@ pub mod lwm2m;
 pub mod location;
 pub mod mapping;
 
+#[doc(hidden)]
+pub mod internal;
 mod renamed;

@@ -6,9 +6,11 @@
 
 mod campaign;
 mod desired;
+mod histories;
 mod overdue;
 mod positions;
 mod records;
+mod topics;
 mod wakes;
 
 use crate::{
@@ -45,7 +47,7 @@ impl Devices {
         mut stopping: watch::Receiver<bool>,
     ) -> impl Future<Output = ()> + Send + use<> {
         let released = shard.released();
-        let overdue = overdue::run(shard.clone());
+        let overdue = overdue::run(shard.clone(), self.router.clone());
         let wakes = wakes::run(shard.clone(), self.router.clone(), self.edges.clone());
         let positions = positions::run(shard, self.router.clone(), self.edges.clone(), self.positions);
         async move {

@@ -1,12 +1,20 @@
 //! MQTT message counters, and a list of rejections for `banyan ctl edges`. MQTT 3.1.1 cannot report a rejected message
-//! to the client, so the list is the only record of it.
+//! to the client, so this list and the device's history are the only records of it.
 
-use banyan_edge_core::metrics::{ProtocolMetrics, Totals};
+use banyan_edge_core::{
+    metrics::{ProtocolMetrics, RateLimitedLog, Totals},
+    presence::Presence,
+};
 use banyan_metrics::{Counter, Histogram, Page, counters};
 use banyan_program::clock;
 use banyan_proto::v1::{EdgeReport, MqttRefusal};
 use parking_lot::Mutex;
-use std::{collections::HashMap, fmt, net::SocketAddr};
+use std::{
+    collections::HashMap,
+    fmt,
+    net::SocketAddr,
+    sync::{Arc, OnceLock},
+};
 use tracing::{debug, warn};
 
 /// Maximum number of entries in the list. A new entry evicts the oldest.
@@ -23,7 +31,11 @@ pub(crate) struct MqttMetrics {
     pub(crate) times: Histogram,
     pub(crate) without_readings: Counter,
     pub(crate) queue_overflows: Counter,
+    pub(crate) logins_rejected: Counter,
+    pub(crate) disconnects: DisconnectCounters,
     pub(crate) refusals: MqttRefusals,
+    /// Has the histories of the devices, once the listeners serve.
+    pub(crate) presence: OnceLock<Arc<Presence>>,
     /// The roots of the spaces, for `banyan ctl device delete`.
     pub(crate) spaces: Vec<String>,
 }
@@ -60,6 +72,17 @@ counters! {
     }
 }
 
+counters! {
+    /// Closed connections of accepted clients, by reason.
+    pub(crate) struct DisconnectCounters {
+        by_client = "client",
+        lost = "lost",
+        keep_alive = "keep_alive",
+        taken_over = "taken_over",
+        by_edge = "edge",
+    }
+}
+
 impl ProtocolMetrics for MqttMetrics {
     fn write(&self, page: &mut Page<'_>) -> fmt::Result {
         page.counts(
@@ -83,6 +106,17 @@ impl ProtocolMetrics for MqttMetrics {
             "edge_mqtt_queue_overflows",
             "Times that an MQTT subscriber has missed messages of a topic whose queue was full.",
             self.queue_overflows.get(),
+        )?;
+        page.counter(
+            "edge_mqtt_logins_rejected",
+            "MQTT logins that were rejected.",
+            self.logins_rejected.get(),
+        )?;
+        page.counts(
+            "edge_mqtt_disconnects",
+            "Closed connections of MQTT clients, by reason.",
+            "reason",
+            self.disconnects.all(),
         )?;
         page.histogram(
             "edge_mqtt_message_seconds",
@@ -112,7 +146,10 @@ impl Default for MqttMetrics {
             times: Histogram::of_times(),
             without_readings: Counter::default(),
             queue_overflows: Counter::default(),
+            logins_rejected: Counter::default(),
+            disconnects: DisconnectCounters::default(),
             refusals: MqttRefusals::default(),
+            presence: OnceLock::new(),
             spaces: Vec::new(),
         }
     }
@@ -120,7 +157,11 @@ impl Default for MqttMetrics {
 
 /// The latest rejections.
 #[derive(Debug, Default)]
-pub(crate) struct MqttRefusals(Mutex<HashMap<RefusalKey, MqttRefusal>>);
+pub(crate) struct MqttRefusals {
+    list: Mutex<HashMap<RefusalKey, MqttRefusal>>,
+    /// Limits the lines for new rejections once the list is full.
+    log: RateLimitedLog,
+}
 
 /// Entity, topic and reason. The client id is omitted, because many clients use a new one for each connection.
 type RefusalKey = (String, String, String);
@@ -130,15 +171,18 @@ impl MqttRefusals {
     /// rejected.
     pub(crate) fn add(&self, entity: &str, client_id: &str, source: SocketAddr, topic: &str, why: &str) {
         let [entity, client_id, topic, why] = [entity, client_id, topic, why].map(printable);
-        let mut refusals = self.0.lock();
+        let mut refusals = self.list.lock();
         let key = (entity.clone(), topic.clone(), why.clone());
         let is_new = !refusals.contains_key(&key);
-        if is_new && refusals.len() >= REFUSALS_MAX {
+        let is_full = refusals.len() >= REFUSALS_MAX;
+        if is_new && is_full {
             let oldest = refusals.iter().min_by_key(|(_, refusal)| refusal.at_ms).map(|(key, _)| key.clone());
             refusals.remove(&oldest.unwrap_or_default());
-            debug!(entity, client_id, topic, why, "MQTT request rejected");
-        } else if is_new {
+        }
+        if is_new && (!is_full || self.log.allows(&format!("{entity} {why}"))) {
             warn!(entity, client_id, topic, why, "MQTT request rejected");
+        } else if is_new {
+            debug!(entity, client_id, topic, why, "MQTT request rejected");
         }
         let refusal = refusals.entry(key).or_default();
         let times = refusal.times + 1;
@@ -149,7 +193,7 @@ impl MqttRefusals {
 
     /// Returns the list, the latest first.
     pub(crate) fn list(&self) -> Vec<MqttRefusal> {
-        let mut refusals: Vec<MqttRefusal> = self.0.lock().values().cloned().collect();
+        let mut refusals: Vec<MqttRefusal> = self.list.lock().values().cloned().collect();
         refusals.sort_by_key(|refusal| std::cmp::Reverse(refusal.at_ms));
         refusals
     }

@@ -32,6 +32,7 @@ use banyan_edge_core::{
     inbound::{ClusterContext, EdgeContext, Inbound, OnceOpen, Port, StartError},
     metrics::Metrics,
     outbound::Outbound,
+    presence::Cause,
     topics::TopicApi,
 };
 use banyan_http::identity::Identity;
@@ -107,6 +108,10 @@ impl MqttMetrics {
     /// Reports a rejection to the operator.
     fn report(&self, origin: &Origin, topic: &str, why: &str) {
         self.refusals.add(&origin.entity, &origin.client_id, origin.address, topic, why);
+        if let Some(presence) = self.presence.get() {
+            let detail = if topic.is_empty() { why.to_owned() } else { format!("{why} (topic {topic})") };
+            presence.record_for(&origin.entity, Cause::RequestRejected, &detail, origin.address);
+        }
     }
 }
 
@@ -137,6 +142,7 @@ impl Inbound for MqttListeners {
         if !self.settings.listens() {
             return Ok(());
         }
+        self.metrics.presence.get_or_init(|| Arc::clone(edge.guard.presence()));
         let service = Arc::new(Service {
             limits: self.settings.limits(config),
             login_timeout: millis(config.limits.header_timeout_ms),

@@ -5,10 +5,11 @@
 
 mod access;
 mod details;
+mod preset;
 mod put;
 mod restore;
 
-use crate::{Protocol, audit, device, presets, records};
+use crate::{Protocol, audit, device, records, wildcards};
 use banyan_model::{
     Body, Path, RequestId, ResponsePrimitive, Scl, StatusCode, Timestamp, TreeView,
     apply::{Journal, Outcome, Transaction, repeated},
@@ -33,9 +34,25 @@ pub struct Place<'a> {
 /// Returns the slot that an operation changes.
 pub fn slot(operation: &v1::RegistryOperation) -> Slot {
     match &operation.kind {
-        Some(Kind::PutPreset(_) | Kind::DeletePreset(_)) => records::presets_slot(),
+        _ if is_for_preset(operation) => records::presets_slot(),
         Some(Kind::Adopted(slots)) => Slot(slots.first),
         _ => device::slot(&operation.name),
+    }
+}
+
+fn is_for_preset(operation: &v1::RegistryOperation) -> bool {
+    matches!(operation.kind, Some(Kind::PutPreset(_) | Kind::EditPreset(_) | Kind::DeletePreset(_)))
+}
+
+/// Returns true if an operation needs the feature `fleet-operations` for its effect.
+pub fn needs_fleet_operations(operation: &v1::RegistryOperation) -> bool {
+    let has_wildcard =
+        |values: &[v1::DeviceValue]| values.iter().any(|value| wildcards::table(&value.key).is_some());
+    match &operation.kind {
+        Some(Kind::Put(put)) => put.keeps_block || !put.removed_logins.is_empty(),
+        Some(Kind::PutPreset(preset)) => has_wildcard(&preset.values),
+        Some(Kind::Set(edit)) => has_wildcard(&edit.set),
+        kind => matches!(kind, Some(Kind::EditPreset(_) | Kind::History(_))),
     }
 }
 
@@ -65,10 +82,9 @@ pub fn apply<V: TreeView>(
 pub fn dry_run<V: TreeView>(
     view: &V,
     place: Place<'_>,
-    operations: Vec<v1::RegistryOperation>,
+    batch: v1::RegistryBatch,
 ) -> Result<Vec<v1::RegistryResult>, V::Error> {
-    Context::new(view, place, &Journal::default())
-        .run_all(v1::RegistryBatch { operations, ..Default::default() })
+    Context::new(view, place, &Journal::default()).run_all(batch)
 }
 
 /// Returns the changes that accompany a command which has changed the resource at `subtree`, or has failed to: its audit
@@ -127,20 +143,24 @@ type Applied<V> = Result<v1::RegistryResult, <V as TreeView>::Error>;
 struct Context<'a, V> {
     tree: Transaction<'a, V>,
     place: Place<'a>,
+    /// Without the feature, a batch must have the same effect as on a replica of release 0.4.0.
+    has_fleet_operations: bool,
 }
 
 impl<'a, V: TreeView> Context<'a, V> {
     fn new(view: &'a V, place: Place<'a>, journal: &Journal) -> Context<'a, V> {
-        Context { tree: Transaction::unordered(view, place.scl, place.at, journal), place }
+        let tree = Transaction::unordered(view, place.scl, place.at, journal);
+        Context { tree, place, has_fleet_operations: false }
     }
 
     fn run_all(&mut self, batch: v1::RegistryBatch) -> Result<Vec<v1::RegistryResult>, V::Error> {
+        self.has_fleet_operations = batch.has_fleet_operations;
         let mut results = Vec::with_capacity(batch.operations.len());
         let mut first_change = None;
         let mut devices = Vec::new();
         for operation in batch.operations {
             let slot = slot(&operation);
-            let is_preset = matches!(operation.kind, Some(Kind::PutPreset(_) | Kind::DeletePreset(_)));
+            let is_preset = is_for_preset(&operation);
             let result = match operation.kind {
                 _ if !(self.place.owns)(slot) => result(RegistryStatus::Elsewhere),
                 Some(kind) => self.run(&operation.name, kind)?,
@@ -179,6 +199,8 @@ impl<'a, V: TreeView> Context<'a, V> {
                 Ok(result(RegistryStatus::Changed))
             }
             Kind::PutPreset(preset) => self.put_preset(preset),
+            Kind::EditPreset(edit) => self.edit_preset(name, edit),
+            Kind::History(history) => self.store_history(name, &history),
             Kind::DeletePreset(_) => self.replace_preset(name, None),
             Kind::Decided(result) => Ok(result),
         }
@@ -233,9 +255,18 @@ impl<'a, V: TreeView> Context<'a, V> {
         Ok(v1::RegistryResult { protocol: after.protocol, is_blocked: after.is_blocked, ..result(status) })
     }
 
-    fn remove(&mut self, record: &v1::DeviceRecord) {
+    fn remove(&mut self, record: &v1::DeviceRecord) -> Result<(), V::Error> {
         self.index(&record.name, Some(record), None);
         self.tree.delete(records::device_key(&record.name));
+        self.delete_history(&record.name)
+    }
+
+    fn delete_history(&mut self, name: &str) -> Result<(), V::Error> {
+        let key = records::history_key(name);
+        if records::get::<v1::DeviceHistory, _>(self.tree.view(), &key)?.is_some() {
+            self.tree.delete(key);
+        }
+        Ok(())
     }
 
     fn index(&mut self, name: &str, before: Option<&v1::DeviceRecord>, after: Option<&v1::DeviceRecord>) {
@@ -275,37 +306,6 @@ impl<'a, V: TreeView> Context<'a, V> {
                 status = RegistryStatus::Changed;
             }
         }
-        Ok(result(status))
-    }
-
-    fn put_preset(&mut self, mut preset: v1::Preset) -> Applied<V> {
-        if let Err(why) = presets::check(&preset) {
-            return Ok(rejection(why));
-        }
-        preset.values.sort_by(|one, other| one.key.cmp(&other.key));
-        self.replace_preset(&preset.name.clone(), Some(preset))
-    }
-
-    fn replace_preset(&mut self, name: &str, new: Option<v1::Preset>) -> Applied<V> {
-        let all = records::presets(self.tree.view(), 0)?;
-        let status = match (all.presets.iter().find(|known| known.name == name), &new) {
-            (None, None) => return Ok(result(RegistryStatus::NotFound)),
-            (Some(known), Some(new)) if known == new => return Ok(result(RegistryStatus::Unchanged)),
-            (None, _) if all.presets.len() >= presets::PRESETS_MAX => {
-                return Ok(rejection(format!(
-                    "there are already {} presets; delete one",
-                    presets::PRESETS_MAX
-                )));
-            }
-            (None, _) => RegistryStatus::Created,
-            (Some(_), _) => RegistryStatus::Changed,
-        };
-        match new {
-            Some(preset) => self.tree.put(records::preset_key(name), records::encode(&preset)),
-            None => self.tree.delete(records::preset_key(name)),
-        }
-        let version = v1::Presets { version: self.now().max(all.version + 1), presets: Vec::new() };
-        self.tree.put(records::presets_version_key(), records::encode(&version));
         Ok(result(status))
     }
 }

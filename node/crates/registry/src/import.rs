@@ -79,6 +79,10 @@ pub struct NewDevice {
     pub labels: Vec<DeviceValue>,
     /// The facts that are known before the device reports them.
     pub facts: Vec<DeviceValue>,
+    /// True if a blocked device stays blocked although it gets a new secret.
+    pub keeps_block: bool,
+    /// The certificate or the token, if the device must no longer have it.
+    pub removed_logins: Vec<v1::LoginKind>,
 }
 
 /// A line that was not imported.
@@ -147,6 +151,8 @@ impl NewDevice {
             facts: self.facts.clone(),
             mode: mode.into(),
             created_scl: false,
+            keeps_block: self.keeps_block,
+            removed_logins: self.removed_logins.iter().map(|kind| (*kind).into()).collect(),
         };
         v1::RegistryOperation {
             name: self.name.clone(),

@@ -1,10 +1,12 @@
 //! The device registry, presets and the audit log, as functions without I/O (docs/decisions/0095).
 //!
-//! - [`device`]: a device's name, protocol and address
+//! - [`device`]: a device's name, protocol and address; [`commands`] has its built-in commands
 //! - [`values`]: labels, facts and desired values
 //! - [`secrets`]: passwords and keys; [`password_hash`] has the hashes of other brokers
-//! - [`Selector`]: the conditions of `--where`
-//! - [`presets`]: the desired values of a device; [`documents`] has their form for MQTT, and [`profile`] the settings for LwM2M
+//! - [`Selector`]: the conditions of `--where`; [`wide`] has the outcome of a change by selector
+//! - [`presets`]: the desired values of a device, with their templates and [`wildcards`]; [`documents`] has their form for MQTT,
+//!   and [`profile`] the settings for LwM2M
+//! - [`history`]: a device's connections, rejections and command results
 //! - [`records`]: the stored tables; [`apply`] changes them, and [`search`] and [`audit`] read them
 //! - [`import`]: device files
 //! - [`show`]: JSON and CSV for `banyan ctl` and the HTTP API; [`times`] parses their durations
@@ -14,8 +16,10 @@
 
 pub mod apply;
 pub mod audit;
+pub mod commands;
 pub mod device;
 pub mod documents;
+pub mod history;
 pub mod import;
 pub mod password_hash;
 pub mod presets;
@@ -25,14 +29,17 @@ pub mod search;
 pub mod secrets;
 mod selector;
 pub mod show;
+mod template;
 pub mod times;
 pub mod values;
+pub mod wide;
+pub mod wildcards;
 
 #[cfg(test)]
 mod tests;
 
 pub use device::Protocol;
-pub use selector::Selector;
+pub use selector::{Exclusion, Selector};
 
 /// Maximum number of operations in a batch.
 pub const OPERATIONS_MAX: usize = 128;

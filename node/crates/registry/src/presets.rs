@@ -5,8 +5,7 @@
 use crate::{
     Protocol, Selector, device, documents,
     profile::{self, Profile},
-    selector::stored_value,
-    values::{self, is_key_character},
+    template, values, wildcards,
 };
 use banyan_proto::v1::{self, DeviceValue, PresetState};
 use prost::Message;
@@ -52,17 +51,46 @@ impl Presets {
             is_in_rollout(preset, &record.name) && selector.matches_record(record)
         });
         let sources = selected.map(|(preset, _)| (preset.name.as_str(), &preset.values));
-        let mut taken = BTreeSet::new();
+        let mut taken = TakenNames::default();
         let mut desired = Vec::new();
         for (preset, values) in sources.chain([("", &record.overrides)]).rev() {
             let mut usable = values.iter().filter(|value| fits(&value.key, protocol)).peekable();
             if usable.peek().is_some() {
-                let winning = usable.filter(|value| taken.insert(value.key.as_str()));
-                desired.push(of_source(record, preset, winning.collect()));
+                let winning: Vec<&DeviceValue> = usable.filter(|value| !taken.covers(&value.key)).collect();
+                desired.push(of_source(record, preset, &winning, &taken));
+                winning.iter().for_each(|value| taken.add(&value.key));
             }
         }
         desired.reverse();
         desired
+    }
+}
+
+/// The names that sources with a higher precedence set.
+#[derive(Default)]
+struct TakenNames<'a> {
+    names: BTreeSet<&'a str>,
+    /// Those of the names that have a wildcard.
+    patterns: Vec<&'a str>,
+}
+
+impl<'a> TakenNames<'a> {
+    fn add(&mut self, name: &'a str) {
+        self.names.insert(name);
+        self.patterns.extend(wildcards::table(name).map(|_| name));
+    }
+
+    fn covers(&self, name: &str) -> bool {
+        self.names.contains(name) || self.patterns.iter().any(|pattern| wildcards::covers(pattern, name))
+    }
+
+    /// Returns the names that take some of the instances of these values' wildcards.
+    fn exceptions(&self, values: &[DeviceValue]) -> Vec<&'a str> {
+        let patterns = values.iter().filter(|value| wildcards::table(&value.key).is_some());
+        let overlapping = |pattern: &DeviceValue| -> Vec<&'a str> {
+            self.names.iter().copied().filter(|name| wildcards::overlap(&pattern.key, name)).collect()
+        };
+        patterns.flat_map(overlapping).collect()
     }
 }
 
@@ -71,14 +99,21 @@ fn is_in_rollout(preset: &v1::Preset, device: &str) -> bool {
     preset.percent >= 100 || digest([preset.name.as_str(), device]) % 100 < u64::from(preset.percent)
 }
 
-fn of_source(record: &v1::DeviceRecord, preset: &str, templates: Vec<&DeviceValue>) -> v1::DesiredValues {
+fn of_source(
+    record: &v1::DeviceRecord,
+    preset: &str,
+    templates: &[&DeviceValue],
+    taken: &TakenNames<'_>,
+) -> v1::DesiredValues {
     let mut desired = v1::DesiredValues { preset: preset.to_owned(), ..v1::DesiredValues::default() };
-    let expand = |template: &DeviceValue| Ok(values::value(&template.key, expand(&template.value, record)?));
-    match templates.into_iter().map(expand).collect::<Result<Vec<_>, String>>() {
+    let expand = |one: &&DeviceValue| Ok(values::value(&one.key, template::expand(&one.value, record)?));
+    match templates.iter().map(expand).collect::<Result<Vec<_>, String>>() {
         Err(why) => (desired.state, desired.fault) = (PresetState::Rejected.into(), why),
         Ok(values) if values.is_empty() => desired.set_state(PresetState::Overridden),
         Ok(values) => {
-            desired.digest = digest(values.iter().flat_map(|value| [value.key.as_str(), &value.value]));
+            let texts = values.iter().flat_map(|value| [value.key.as_str(), &value.value]);
+            // The values must be sent again when an exception to a wildcard ends.
+            desired.digest = digest(texts.chain(taken.exceptions(&values)));
             desired.values = values;
             add_state(record, &mut desired);
         }
@@ -88,7 +123,7 @@ fn of_source(record: &v1::DeviceRecord, preset: &str, templates: Vec<&DeviceValu
 
 fn add_state(record: &v1::DeviceRecord, desired: &mut v1::DesiredValues) {
     if !Protocol::stored(&record.protocol).is_managed() {
-        if desired.values.iter().all(|value| documents::is_reported(value, &record.reported)) {
+        if desired.values.iter().all(|value| documents::is_reported(value, record)) {
             desired.set_state(PresetState::InSync);
         }
         return;
@@ -99,6 +134,20 @@ fn add_state(record: &v1::DeviceRecord, desired: &mut v1::DesiredValues) {
         desired.set_state(if applied.fault.is_empty() { PresetState::InSync } else { PresetState::Rejected });
         (desired.fault, desired.at_ms) = (applied.fault.clone(), applied.at_ms);
     }
+}
+
+/// Returns the sources whose stored results belong to other values than they have now. These results must be dropped before a
+/// session sends anything. Otherwise they would count again when the earlier values return, although the device has others by then.
+pub fn outdated(record: &v1::DeviceRecord, desired: &[v1::DesiredValues]) -> Vec<String> {
+    let is_current = |applied: &v1::AppliedPreset| {
+        desired.iter().any(|source| source.preset == applied.preset && source.digest == applied.digest)
+    };
+    record
+        .applied
+        .iter()
+        .filter(|applied| !is_current(applied))
+        .map(|applied| applied.preset.clone())
+        .collect()
 }
 
 /// Returns the values that a session must give a managed device if it has others. `checks_drift` includes those that the
@@ -123,35 +172,6 @@ pub fn state_name(state: PresetState) -> &'static str {
     }
 }
 
-/// Replaces `{KEY}` with a fact or a label, and `{KEY:N}` with its last N characters. Other braces are text.
-fn expand(template: &str, record: &v1::DeviceRecord) -> Result<String, String> {
-    let mut text = String::new();
-    let mut rest = template;
-    while let Some((before, after)) = rest.split_once('{') {
-        text.push_str(before);
-        let Some((key, length, tail)) = placeholder(after) else {
-            text.push('{');
-            rest = after;
-            continue;
-        };
-        let value = stored_value(record, &key.to_lowercase())
-            .ok_or_else(|| format!("{{{key}}}: the device has no such fact or label"))?;
-        text.extend(value.chars().skip(value.chars().count().saturating_sub(length)));
-        rest = tail;
-    }
-    Ok(text + rest)
-}
-
-/// Returns the key and the length of the placeholder at the start of a text, and the text after it.
-fn placeholder(text: &str) -> Option<(&str, usize, &str)> {
-    let (inside, tail) = text.split_once('}')?;
-    let (key, length) = match inside.split_once(':') {
-        Some((key, length)) => (key, length.parse().ok()?),
-        None => (inside, usize::MAX),
-    };
-    (!key.is_empty() && key.chars().all(is_key_character)).then_some((key, length, tail))
-}
-
 /// Returns a digest that is never 0.
 pub(crate) fn digest<'a>(texts: impl IntoIterator<Item = &'a str>) -> u64 {
     let mut hasher = Xxh3::new();
@@ -163,7 +183,7 @@ pub(crate) fn digest<'a>(texts: impl IntoIterator<Item = &'a str>) -> u64 {
 }
 
 /// Returns the protocol whose parameter names have the form of this key.
-fn protocol_of(key: &str) -> Protocol {
+pub(crate) fn protocol_of(key: &str) -> Protocol {
     match key {
         _ if key.starts_with("Device.") || key.starts_with("InternetGatewayDevice.") => Protocol::Tr069,
         _ if key.starts_with("./") => Protocol::OmaDm,
@@ -175,6 +195,11 @@ fn protocol_of(key: &str) -> Protocol {
 fn fits(key: &str, protocol: Protocol) -> bool {
     let form = protocol_of(key);
     form == protocol || !form.is_managed() && !protocol.is_managed()
+}
+
+/// Returns true if a preset has values for devices of this protocol.
+pub fn has_values_for(preset: &v1::Preset, protocol: Protocol) -> bool {
+    preset.values.iter().any(|value| fits(&value.key, protocol))
 }
 
 /// Checks desired values, which are for devices of this protocol if it is known.
@@ -196,7 +221,8 @@ pub(crate) fn check_values(values: &[DeviceValue], protocol: Option<Protocol>) -
         let protocol = protocol.unwrap_or(protocol_of(key));
         let is_resource = || {
             let ids: Vec<&str> = key[1..].split('/').collect();
-            (3..=4).contains(&ids.len()) && ids.iter().all(|id| id.parse::<u16>().is_ok())
+            (3..=4).contains(&ids.len())
+                && ids.iter().enumerate().all(|(at, id)| (at, *id) == (1, "*") || id.parse::<u16>().is_ok())
         };
         let is_complete = match protocol_of(key) {
             // The edge checks a value with placeholders, once they are replaced.
@@ -220,6 +246,24 @@ pub(crate) fn check_values(values: &[DeviceValue], protocol: Option<Protocol>) -
         }
     }
     Ok(())
+}
+
+/// Returns a preset with some of its parts changed.
+///
+/// # Errors
+/// The edit removes a value that the preset lacks.
+pub fn edited(mut preset: v1::Preset, edit: v1::EditPreset) -> Result<v1::Preset, String> {
+    let v1::EditValues { set, removed } = edit.values.unwrap_or_default();
+    if let Some(key) = removed.iter().find(|key| values::get(&preset.values, key).is_none()) {
+        return Err(format!("{key}: the preset has no such value"));
+    }
+    preset.values.retain(|value| !removed.contains(&value.key));
+    set.into_iter().for_each(|value| values::set(&mut preset.values, value));
+    preset.percent = edit.percent.unwrap_or(preset.percent);
+    if edit.has_conditions {
+        preset.conditions = edit.conditions;
+    }
+    Ok(preset)
 }
 
 /// Checks a preset.

@@ -3,6 +3,7 @@
 //! | table | rank | slot of | suffix | record |
 //! | --- | --- | --- | --- | --- |
 //! | `d` | 0 | the device | name | `DeviceRecord` |
+//! | `h` | 0 | the device | name | `DeviceHistory` |
 //! | `l` | kind of login | the login name | login name | `LoginPointer` |
 //! | `t` | digest of key and value | the device | name | none; the index for selectors |
 //! | `n` | 1 for an scl, else 0 | the device | name | `DeviceNotice`, until the key group has it |
@@ -26,6 +27,7 @@ use std::{collections::BTreeSet, ops::ControlFlow};
 pub(crate) use banyan_proto::internal::records::{encode, get, scan};
 
 pub(crate) const DEVICES: u8 = b'd';
+const HISTORIES: u8 = b'h';
 const LOGINS: u8 = b'l';
 pub(crate) const TERMS: u8 = b't';
 const NOTICES: u8 = b'n';
@@ -36,6 +38,10 @@ const ADOPTED: u8 = b'b';
 
 pub(crate) fn device_key(name: &str) -> Key {
     Key::registry(DEVICES, 0, device::slot(name), name.as_bytes())
+}
+
+pub(crate) fn history_key(name: &str) -> Key {
+    Key::registry(HISTORIES, 0, device::slot(name), name.as_bytes())
 }
 
 pub(crate) fn login_key(kind: v1::LoginKind, login: &str) -> Key {
@@ -98,6 +104,16 @@ pub(crate) fn first<M: Message + Default, V: TreeView>(
 /// The state cannot be read.
 pub fn device<V: TreeView>(view: &V, name: &str) -> Result<Option<v1::DeviceRecord>, V::Error> {
     get(view, &device_key(name))
+}
+
+/// Returns the stored history of a device.
+///
+/// # Errors
+/// The state cannot be read.
+pub fn history<V: TreeView>(view: &V, record: &v1::DeviceRecord) -> Result<v1::DeviceHistory, V::Error> {
+    let stored: Option<v1::DeviceHistory> = get(view, &history_key(&record.name))?;
+    let empty = v1::DeviceHistory { created_ms: record.created_ms, events: Vec::new() };
+    Ok(stored.filter(|history| history.created_ms == record.created_ms).unwrap_or(empty))
 }
 
 /// Returns the pointer of a login name.

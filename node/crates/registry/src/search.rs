@@ -5,6 +5,7 @@
 
 use crate::{
     Selector, device,
+    history::{self, EventKind, PROBLEM},
     presets::{self, Presets},
     records::{self, DEVICES, TERMS},
     selector::{PRESET, STATE, stored_value},
@@ -73,7 +74,7 @@ pub fn step<V: TreeView>(
         return Ok((records::device(view, name)?.into_iter().filter(|_| is_ahead).collect(), None));
     }
     let is_indexed =
-        |(key, value): &(&str, &str)| !key.starts_with(PRESET) && (*key != STATE || *value == "blocked");
+        |(key, value): &(&str, &str)| !key.contains(':') && (*key != STATE || *value == "blocked");
     let list =
         |(key, value)| IndexList { term: records::term(key, value), ahead: VecDeque::new(), is_done: false };
     let mut lists: Vec<IndexList> = selector.equalities().filter(is_indexed).map(list).collect();
@@ -143,12 +144,16 @@ pub struct Subject<'a> {
     pub contact_ms: i64,
     /// All presets.
     pub presets: &'a Presets,
+    /// The device's history, if it is needed.
+    pub history: &'a [v1::DeviceEvent],
+    /// The current time.
+    pub now_ms: i64,
 }
 
 impl<'a> Subject<'a> {
     /// Returns true if the device matches a selector and, if `inactive_since_ms` is given, was last seen before then.
     pub fn matches(&self, selector: &Selector, inactive_since_ms: Option<i64>) -> bool {
-        let is_inactive = |since| !self.is_online && self.contact_ms != 0 && self.contact_ms <= since;
+        let is_inactive = |since| self.contact_ms != 0 && self.contact_ms <= since;
         !self.record.is_deleted
             && inactive_since_ms.is_none_or(is_inactive)
             && selector.matches(|key| self.value(key))
@@ -164,6 +169,8 @@ impl<'a> Subject<'a> {
                     .find(|source| source.preset == preset)
                     .map(|source| presets::state_name(source.state()))
             }
+            None if key == PROBLEM => history::problem(self.history, self.contact_ms, self.now_ms)
+                .map(|event| EventKind::of(event).name()),
             None if key == STATE => Some(state(self.record, self.is_online, self.contact_ms)),
             None => stored_value(self.record, key),
         };
@@ -183,6 +190,7 @@ impl<'a> Subject<'a> {
             is_online: self.is_online,
             contact_ms: self.contact_ms,
             desired,
+            history: self.history.to_vec(),
         }
     }
 }

@@ -1,6 +1,9 @@
 //! Selectors: conditions that a device must all meet.
 
-use crate::values::{self, is_key_character};
+use crate::{
+    history::{EventKind, PROBLEM},
+    values::{self, is_key_character},
+};
 use banyan_proto::v1;
 use std::{borrow::Cow, fmt};
 
@@ -46,7 +49,7 @@ impl Selector {
     /// The first condition that is invalid, with the reason.
     pub fn parse_stored(texts: &[String]) -> Result<Selector, String> {
         let selector = Selector::parse(texts)?;
-        match selector.conditions.iter().find(|one| one.key == STATE || one.key.starts_with(PRESET)) {
+        match selector.conditions.iter().find(|one| one.key == STATE || one.key.contains(':')) {
             Some(condition) => Err(format!("{condition}: only a search can select by state; use a label")),
             None => Ok(selector),
         }
@@ -58,7 +61,9 @@ impl Selector {
     /// No device can have this key.
     pub fn key(text: &str) -> Result<String, String> {
         match text.trim() {
-            key if key.len() > PRESET.len() && key.starts_with(PRESET) => Ok(key.to_owned()),
+            key if key == PROBLEM || key.len() > PRESET.len() && key.starts_with(PRESET) => {
+                Ok(key.to_owned())
+            }
             key if !key.is_empty() && key.chars().all(is_key_character) => Ok(key.to_lowercase()),
             _ => Err("the key must consist of letters, digits, dots, hyphens and underscores".to_owned()),
         }
@@ -86,10 +91,40 @@ impl Selector {
         exact.map(|one| (one.key.as_str(), one.value.as_str()))
     }
 
-    /// Returns true if a condition needs the presets.
-    pub fn needs_presets(&self) -> bool {
-        self.conditions.iter().any(|condition| condition.key.starts_with(PRESET))
+    /// Returns the keys of all conditions.
+    pub fn keys(&self) -> impl Iterator<Item = &str> {
+        self.conditions.iter().map(|condition| condition.key.as_str())
     }
+
+    /// Returns the conditions that every device meets if their key or their value is mistyped.
+    pub fn exclusions(&self) -> impl Iterator<Item = Exclusion> {
+        let is_exclusion = |one: &&Condition| {
+            let is_of_missing_key = one.value.is_empty() && !one.is_prefix;
+            one.is_negated != is_of_missing_key && !matches!(one.key.as_str(), "protocol" | STATE | PROBLEM)
+        };
+        self.conditions.iter().filter(is_exclusion).map(|one| Exclusion {
+            condition: one.to_string(),
+            key: one.key.clone(),
+            excluded: Condition { is_negated: !one.is_negated, ..one.clone() }.to_string(),
+            is_label: !values::FACTS.contains(&one.key.as_str()) && one.key != "name",
+            is_list: one.value.contains(','),
+        })
+    }
+}
+
+/// A condition that leaves devices out, such as `site!=hospital`.
+#[derive(PartialEq, Eq, Debug)]
+pub struct Exclusion {
+    /// The condition itself.
+    pub condition: String,
+    /// Its key.
+    pub key: String,
+    /// The condition that selects the devices which are left out.
+    pub excluded: String,
+    /// True if the operator has chosen the key.
+    pub is_label: bool,
+    /// True if the value looks like several values.
+    pub is_list: bool,
 }
 
 impl Condition {
@@ -105,10 +140,14 @@ impl Condition {
             return Err("* is supported only at the end of a value".to_owned());
         }
         let key = Selector::key(key)?;
+        let problems = EventKind::PROBLEMS.map(EventKind::name);
         let value = match key.as_str() {
             "protocol" if !is_prefix => value.parse::<crate::Protocol>()?.name(),
             STATE if !is_prefix && !STATES.contains(&value) => {
                 return Err(format!("the state is one of {}", STATES.join(", ")));
+            }
+            PROBLEM if !is_prefix && !value.is_empty() && !problems.contains(&value) => {
+                return Err(format!("the problem is one of {}", problems.join(", ")));
             }
             _ => value,
         };

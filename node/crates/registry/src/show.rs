@@ -1,7 +1,9 @@
 //! Devices, presets and audit records as JSON and CSV, for `banyan ctl` and the HTTP API. No secret is shown.
 
 use crate::{
-    Protocol, device, presets, search,
+    Protocol, device,
+    history::{self, EventKind},
+    presets, search,
     values::{self, FACTS},
 };
 use banyan_codec::readings::csv_name;
@@ -35,8 +37,8 @@ pub fn device(view: &v1::DeviceView) -> Value {
     device
 }
 
-/// Returns a device with its credentials' names and its desired and reported values.
-pub fn details(view: &v1::DeviceView, scl: &Scl) -> Value {
+/// Returns a device with its credentials' names, its desired and reported values, and its history.
+pub fn details(view: &v1::DeviceView, scl: &Scl, now_ms: i64) -> Value {
     let Some(record) = &view.record else { return Value::Null };
     let logins = record.logins.clone().unwrap_or_default();
     let desired = |source: &v1::DesiredValues| {
@@ -57,10 +59,29 @@ pub fn details(view: &v1::DeviceView, scl: &Scl) -> Value {
         "certificate": Some(&logins.certificate).filter(|name| !name.is_empty()),
     });
     details["desired"] = view.desired.iter().map(desired).collect();
+    details["history"] = view.history.iter().map(|one| event(one, &record.name)).collect();
+    let problems = history::problems(&view.history, view.contact_ms, now_ms);
+    details["problems"] = problems.map(|one| event(one, &record.name)).collect();
     if !Protocol::stored(&record.protocol).is_managed() {
         details["reported"] = object(&record.reported);
     }
     details
+}
+
+fn event(event: &v1::DeviceEvent, device: &str) -> Value {
+    json!({
+        "event": EventKind::of(event).name(), "cause": history::cause(event), "remedy": history::remedy(event, device),
+        "count": event.count, "first": time(event.first_ms), "last": time(event.last_ms), "source": event.source,
+        "edge": event.edge,
+    })
+}
+
+/// Returns the message that tells applications about a connection event. `is_online` is the device's current state.
+pub fn connection_event(event: &v1::DeviceEvent, is_online: bool) -> Value {
+    json!({
+        "event": EventKind::of(event).name(), "cause": history::cause(event), "count": event.count,
+        "at": time(event.last_ms), "source": event.source, "online": is_online,
+    })
 }
 
 fn object(values: &[DeviceValue]) -> Value {

@@ -1,5 +1,8 @@
 //! Tests of the state machine, the search and the presets, on a shard in memory.
 
+mod corrections;
+mod in_sync;
+
 use crate::{
     Protocol, Selector,
     apply::{self, Place},
@@ -24,6 +27,8 @@ struct Shard {
     memory: Memory,
     journal: Journal,
     now_ms: i64,
+    /// True until the shard uses the feature `fleet-operations`.
+    is_mixed: bool,
 }
 
 impl Shard {
@@ -34,6 +39,7 @@ impl Shard {
             operations: vec![v1::RegistryOperation { name: name.to_owned(), kind: Some(kind) }],
             audit: Some(v1::AuditRecord { id: self.now_ms.cast_unsigned(), ..Default::default() }),
             is_dry_run: false,
+            has_fleet_operations: !self.is_mixed,
         };
         let place = Place { scl: &scl(), at: Timestamp(self.now_ms), owns: &|_| true };
         let outcome =
@@ -53,6 +59,11 @@ impl Shard {
     fn label(&mut self, name: &str, key: &str, text: &str) -> RegistryStatus {
         self.run(name, Kind::Label(v1::EditValues { set: vec![value(key, text)], removed: Vec::new() }))
             .status()
+    }
+
+    fn report(&mut self, name: &str, report: v1::DeviceReport) {
+        let protocol = self.record(name).protocol;
+        self.run(name, Kind::Report(v1::DeviceReport { protocol, ..report }));
     }
 
     fn record(&self, name: &str) -> v1::DeviceRecord {

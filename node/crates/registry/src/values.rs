@@ -1,16 +1,16 @@
 //! Labels, facts and desired values: lists that are sorted by key.
 
-use banyan_proto::v1::DeviceValue;
+use banyan_proto::v1::{DeviceRecord, DeviceValue};
 
 /// The properties that a device reports about itself.
 pub const FACTS: [&str; 5] = ["manufacturer", "model", "firmware", "hardware", "serial"];
 /// Further keys that a selector knows.
-const BUILT_IN: [&str; 3] = ["name", "protocol", "state"];
+pub(crate) const BUILT_IN: [&str; 3] = ["name", "protocol", "state"];
 /// Maximum number of labels of a device.
 pub(crate) const LABELS_MAX: usize = 32;
 const LABEL_KEY_BYTES_MAX: usize = 64;
 /// Maximum length of a label's or a fact's value in bytes.
-const VALUE_BYTES_MAX: usize = 256;
+pub(crate) const VALUE_BYTES_MAX: usize = 256;
 
 /// Creates a value.
 pub fn value(key: impl Into<String>, value: impl Into<String>) -> DeviceValue {
@@ -81,6 +81,17 @@ pub fn printable(text: &str) -> String {
     text
 }
 
+/// Sets a fact that the device itself has reported, so that no import replaces it.
+pub fn set_reported_fact(record: &mut DeviceRecord, fact: DeviceValue) {
+    record.imported_facts &= !fact_bit(&fact.key);
+    set(&mut record.facts, fact);
+}
+
+/// Returns the bit of a fact in `DeviceRecord::imported_facts`.
+pub(crate) fn fact_bit(key: &str) -> u32 {
+    FACTS.iter().position(|fact| *fact == key).map_or(0, |position| 1 << position)
+}
+
 /// Returns the facts in the attributes of a device's deviceInfo.
 pub fn facts_of<'a>(attribute: impl Fn(&str) -> Option<&'a str>) -> Vec<DeviceValue> {
     let sources: [&[&str]; 5] = [
@@ -111,4 +122,14 @@ pub fn shown(value: &DeviceValue) -> &str {
 /// Returns values as `KEY=VALUE` words, without secrets.
 pub fn words(values: &[DeviceValue]) -> String {
     values.iter().map(|value| format!("{}={}", value.key, shown(value))).collect::<Vec<_>>().join(" ")
+}
+
+/// Masks the parts of a URL that can hold a credential: its user information and its query. Other text stays as it is.
+pub fn without_url_secrets(text: &str) -> String {
+    let Some((scheme, rest)) = text.split_once("://") else { return text.to_owned() };
+    let (address, query) = rest.split_once('?').map_or((rest, ""), |(address, _)| (address, "?***"));
+    match address.split('/').next().and_then(|authority| authority.rfind('@')) {
+        Some(at) => format!("{scheme}://***{}{query}", &address[at..]),
+        None => format!("{scheme}://{address}{query}"),
+    }
 }

@@ -56,13 +56,18 @@ async fn use_api(site: &Site, client: &mut Client, account: &Account, other: &Ac
     let own = record_path(account);
     let foreign = record_path(other);
     let preset = format!("/m2m/presets/{}", account.name());
+    let by_selector = |action: &str| format!("/m2m/devices/{action}?where=name%3D{}", other.name());
     let requests = [
         ("GET", own.clone(), None),
         ("GET", foreign.clone(), None),
         ("GET", "/m2m/devices".to_owned(), None),
         ("GET", "/m2m/presets".to_owned(), None),
         ("GET", "/m2m/audit".to_owned(), None),
-        ("PUT", preset, Some(json!({"where": ["region=nowhere"], "values": {"interval": 1}}))),
+        ("PUT", preset.clone(), Some(json!({"where": ["region=nowhere"], "values": {"interval": 1}}))),
+        ("POST", preset, Some(json!({"percent": 50}))),
+        ("POST", by_selector("block"), None),
+        ("POST", by_selector("unblock"), None),
+        ("POST", by_selector("labels"), Some(json!({"region": "east"}))),
         ("POST", format!("{foreign}/labels"), Some(json!({"region": "south"}))),
         ("POST", format!("{foreign}/rotate"), Some(json!({"now": true}))),
         ("POST", format!("{foreign}/block"), Some(json!({}))),

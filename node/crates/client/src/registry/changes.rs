@@ -166,6 +166,7 @@ impl Registry {
     ) -> Result<v1::RegistryResult, RegistryError> {
         self.check_in_use()?;
         let operation = v1::RegistryOperation { name: name.to_owned(), kind: Some(kind) };
+        self.check_supported(&operation)?;
         let result = self.write(vec![operation], template).await?.pop().ok_or_else(unexpected)?;
         match result.status() {
             RegistryStatus::NotFound => Err(RegistryError::NotFound(format!("{what} {name}"))),
@@ -175,7 +176,32 @@ impl Registry {
     }
 }
 
-fn describe(edit: &v1::EditValues) -> String {
+/// Changes some parts of a preset, and returns once every node uses it.
+///
+/// # Errors
+/// [`RegistryError`].
+pub async fn edit_preset(
+    registry: &Registry,
+    name: &str,
+    edit: v1::EditPreset,
+) -> Result<v1::RegistryResult, RegistryError> {
+    let mut parts: Vec<String> = edit.conditions.iter().map(|one| format!("where {one}")).collect();
+    parts.extend((edit.has_conditions && parts.is_empty()).then(|| "all devices".to_owned()));
+    parts.extend(edit.percent.map(|percent| format!("{percent}%")));
+    parts.extend(edit.values.as_ref().map(describe).filter(|values| !values.is_empty()));
+    registry.change_preset("preset set", name, parts.join(", "), Kind::EditPreset(edit)).await
+}
+
+/// Returns the preset with this name.
+///
+/// # Errors
+/// [`RegistryError`].
+pub async fn find_preset(registry: &Registry, name: &str) -> Result<Option<v1::Preset>, RegistryError> {
+    registry.check_in_use()?;
+    Ok(registry.presets(0).await?.presets.into_iter().find(|preset| preset.name == name))
+}
+
+pub(super) fn describe(edit: &v1::EditValues) -> String {
     let removed: String = edit.removed.iter().map(|key| format!(" {key}-")).collect();
     (values::words(&edit.set) + &removed).trim().to_owned()
 }

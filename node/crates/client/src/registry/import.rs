@@ -45,9 +45,7 @@ impl Registry {
         let template =
             v1::RegistryBatch { is_dry_run, ..self.audited("device import", "", origin.to_owned()) };
         let feature = LaterFeature::PasswordHashes;
-        if devices.iter().any(NewDevice::has_hash)
-            && !self.client.state().map().is_some_and(|map| feature.is_in(&map.features))
-        {
+        if devices.iter().any(NewDevice::has_hash) && !self.uses(feature) {
             return Err(RegistryError::Rejected(format!(
                 "password hashes need the feature {}; finish the upgrade of the cluster",
                 feature.name()
@@ -125,6 +123,7 @@ impl Registry {
     /// [`RegistryError`].
     pub async fn add(&self, device: NewDevice) -> Result<v1::RegistryResult, RegistryError> {
         self.check_in_use()?;
+        self.check_supported(&device.operation(PutMode::Add))?;
         let template = self.audited("device add", "", banyan_registry::values::words(&device.labels));
         let result = self.put(&[device], PutMode::Add, &template).await?.pop().ok_or_else(unexpected)?;
         match result.status() {
@@ -217,6 +216,11 @@ impl Registry {
         let result = self.write(vec![claim(kind, login, name, &holder)], template).await?.pop();
         Ok(result.filter(|result| result.status() != RegistryStatus::Taken).unwrap_or(pending))
     }
+}
+
+/// Returns true if the cluster can keep a device blocked while it gets a new secret.
+pub fn can_keep_block(registry: &Registry) -> bool {
+    registry.uses(LaterFeature::FleetOperations)
 }
 
 /// Restores the record of a deleted device, unless another device has taken one of its login names.

@@ -1,6 +1,6 @@
 //! Searches for devices and audit records in all shards. A shard that does not respond is an error, never a shorter list.
 
-use super::{Query, Registry, RegistryError, Response, unexpected};
+use super::{Query, Registry, RegistryError, Response, changes::find_preset, unexpected};
 use crate::RequestError;
 use banyan_model::path::Slot;
 use banyan_proto::v1::{self, keys_answer, keys_question};
@@ -21,7 +21,7 @@ const REJECTIONS_SHOWN: usize = 10;
 pub struct Search {
     /// The conditions of a [`Selector`].
     pub conditions: Vec<String>,
-    /// If set, selects devices that are offline and were last seen at least this long ago.
+    /// If set, selects devices that were last seen at least this long ago.
     pub inactive_ms: Option<u64>,
 }
 
@@ -158,8 +158,7 @@ impl Registry {
     /// # Errors
     /// [`RegistryError`].
     pub async fn preset_status(&self, name: &str) -> Result<(v1::Preset, DeviceList), RegistryError> {
-        self.check_in_use()?;
-        let preset = self.presets(0).await?.presets.into_iter().find(|preset| preset.name == name);
+        let preset = find_preset(self, name).await?;
         let preset = preset.ok_or_else(|| RegistryError::NotFound(format!("preset {name}")))?;
         let key = banyan_registry::search::preset_key(name);
         let mut search = Search::new(preset.conditions.clone());

@@ -16,6 +16,7 @@ mod search;
 mod session;
 mod table;
 
+pub(crate) use handshake::HandshakeFailure;
 pub(crate) use login::{CertificateLookup, CertificateOwner, LoginError};
 pub(super) use session::DtlsSession;
 
@@ -112,7 +113,11 @@ pub(crate) struct DtlsOptions {
     pub(crate) counters: Arc<DtlsCounters>,
     /// `None` if the listener accepts only pre-shared keys.
     pub(crate) certificates: Option<(DtlsFiles, Box<dyn CertificateLookup>)>,
+    pub(crate) on_failure: FailureObserver,
 }
+
+/// Receives the identity and the address of each rejected peer, with the cause that [`PskLookup::refused`] gets only as text.
+type FailureObserver = Box<dyn Fn(&[u8], SocketAddr, HandshakeFailure<'_>) + Send + Sync>;
 
 /// A DTLS port with its sessions.
 pub struct DtlsListener {
@@ -156,6 +161,7 @@ impl DtlsListener {
             gauge,
             counters: Arc::default(),
             certificates: None,
+            on_failure: Box::new(|_, _, _| ()),
         };
         DtlsListener::with_options(socket, keys, options)
     }

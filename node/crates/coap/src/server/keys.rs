@@ -3,13 +3,14 @@
 use crate::{
     config::Coap,
     metrics::CoapMetrics,
-    protocol::{KeyFuture, PskLookup, PskOwner},
+    protocol::{HandshakeFailure, KeyFuture, PskLookup, PskOwner},
 };
 use banyan_client::Client;
 use banyan_edge_core::{
     config::{ConfigError, SharedConfig},
     guard::{DeviceLogin, Guard, LookupError, Removals},
     inbound::EdgeContext,
+    presence::Cause,
 };
 use banyan_http::identity::device_key;
 use banyan_management::common::DeviceId;
@@ -122,6 +123,24 @@ impl Keys {
             None => Ok(()),
         }
     }
+
+    /// Adds a failed handshake to the history of the device that has this identity.
+    pub(super) fn record_failure(&self, identity: &[u8], peer: SocketAddr, failure: HandshakeFailure<'_>) {
+        let (cause, detail) = match failure {
+            HandshakeFailure::WrongKey { expected_bytes } => {
+                (Cause::WrongSecret, format!("the expected key has {expected_bytes} bytes"))
+            }
+            HandshakeFailure::Other(why) => (Cause::LoginRejected, why.to_owned()),
+        };
+        let listed = self.listed.read().get(identity).and_then(|owner| self.local_path(owner));
+        if let Some(device) = listed {
+            return self.guard.presence().record(&device, cause, &detail, Some(peer));
+        }
+        let name = user_of_identity(identity);
+        [LoginKind::User, LoginKind::Certificate]
+            .into_iter()
+            .find_map(|kind| self.guard.record_failed_login((kind, &name), cause, &detail, peer));
+    }
 }
 
 impl PskLookup for Keys {
@@ -145,6 +164,13 @@ impl PskLookup for Keys {
     }
 
     fn accepted(&self, owner: &PskOwner, peer: SocketAddr) {
+        // An LwM2M device is connected once it registers.
+        if let Some(device) = self
+            .local_path(owner)
+            .filter(|path| path.segments().first().is_some_and(|first| first == "applications"))
+        {
+            self.guard.presence().record(&device, Cause::Connected, "DTLS", Some(peer));
+        }
         let Some((key @ KeyRef::Kmr { .. }, ..)) = owner.origin.clone() else { return };
         let client = self.client.clone();
         let in_registry = self.local_path(owner).filter(|_| is_in_registry(owner));

@@ -7,10 +7,10 @@ use crate::{
 };
 use banyan_edge_core::{
     cluster::Forwarder,
-    guard::{LookupError, Removals},
+    guard::{LookupError, Removals, is_client_fault},
     inbound::{ClusterContext, EdgeContext},
     metrics::CountingService,
-    presence::SESSION_ONLINE_FOR,
+    presence::{Cause, SESSION_ONLINE_FOR},
     web::WebService,
 };
 use banyan_http::{
@@ -119,10 +119,45 @@ impl Tree {
     }
 
     pub(super) async fn answer(&self, request: Request, link: &Link, proved: Option<&Entity>) -> Answer {
-        match mapping::to_http(&request.message) {
+        let method = request.message.code;
+        let path: Vec<Bytes> = request.message.values(option::URI_PATH).cloned().collect();
+        let answer = match mapping::to_http(&request.message) {
             Ok(translation) => self.handle_translation(request, translation, link, proved).await,
             Err(refusal) => refusal.into(),
+        };
+        if let Some(entity) = proved {
+            self.record_if_rejected(entity, (method, &path), &answer.message, link);
         }
+        answer
+    }
+
+    /// Adds a rejected request to the history of its device.
+    fn record_if_rejected(
+        &self,
+        entity: &Entity,
+        (method, path): (Code, &[Bytes]),
+        response: &Message,
+        link: &Link,
+    ) {
+        let status = u16::from(response.code.0 >> 5) * 100 + u16::from(response.code.0 & 0x1f);
+        if !is_client_fault(status, matches!(method, Code::POST | Code::PUT)) {
+            return;
+        }
+        let name = [(Code::GET, "GET"), (Code::POST, "POST"), (Code::PUT, "PUT"), (Code::DELETE, "DELETE")];
+        let name = name.into_iter().find(|(code, _)| *code == method).map_or("request to", |(_, name)| name);
+        let path: Vec<_> = path.iter().map(|segment| String::from_utf8_lossy(segment)).collect();
+        let detail = format!(
+            "{name} /{}: {} {}",
+            path.join("/"),
+            response.code,
+            String::from_utf8_lossy(&response.payload)
+        );
+        self.forwarder.guard.presence().record_for(
+            &entity.0,
+            Cause::RequestRejected,
+            &detail,
+            link.address(),
+        );
     }
 
     /// Handles a GET that does not count against the rate limits, because it reads for a notification or was already

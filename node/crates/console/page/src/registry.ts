@@ -27,6 +27,21 @@ export interface DeviceRecord extends DeviceSummary {
   desired: DesiredValues[];
   /** Absent for a managed device. */
   reported?: Record<string, string>;
+  history: DeviceEvent[];
+  /** The events that need attention. */
+  problems: DeviceEvent[];
+}
+
+/** All occurrences of one event. `source` and `edge` belong to the last one. */
+export interface DeviceEvent {
+  event: string;
+  cause: string;
+  remedy: string;
+  count: number;
+  first: string;
+  last: string;
+  source: string;
+  edge: string;
 }
 
 export interface DesiredValues {

@@ -89,7 +89,7 @@ test("the fleet is counted, filtered, searched and paged", async ({ page }) => {
   await expect(page.getByRole("alert")).toContainText("the state is one of online, offline, never-seen, blocked");
 });
 
-test("a device shows its values, desired state and history, and is blocked and unblocked", async ({ page }) => {
+test("a device shows its values, desired state and changes, and is blocked and unblocked", async ({ page }) => {
   await imported("mqtt", ["name,kind,note", `lamp-1,lamp,${MARKUP}`]);
   await accepted("PUT", "/m2m/presets/lamps", { where: ["kind=lamp"], values: { interval: 60 } });
   await accepted("POST", "/m2m/devices/lamp-1/values", { color: "red" });
@@ -99,20 +99,20 @@ test("a device shows its values, desired state and history, and is blocked and u
   await page.getByRole("link", { name: "lamp-1" }).click();
   const main = page.getByRole("main");
   const desired = page.getByRole("table", { name: "Desired state" });
-  const history = page.getByRole("table", { name: "History" }).locator("tbody tr");
+  const changes = page.getByRole("table", { name: "Changes" }).locator("tbody tr");
   await expect(main.getByRole("link", { name: `note=${MARKUP}` })).toBeVisible();
   await expect(main).toContainText(`Model${MARKUP}`);
   await expect(page.getByRole("table", { name: "Reported values" }).getByRole("row", { name: /interval/ })).toContainText("60");
   await expect(desired.getByRole("row", { name: /lamps/ })).toContainText("in sync");
   await expect(desired.getByRole("row", { name: /this device only/ })).toContainText(/pending.*color=red/);
-  await expect(history.last()).toContainText("device import");
-  await expect(history.first()).toContainText("/m2m/applications/lamp-1/containers/power");
+  await expect(changes.last()).toContainText("device import");
+  await expect(changes.first()).toContainText("/m2m/applications/lamp-1/containers/power");
 
   page.once("dialog", dialog => dialog.accept());
   await page.getByRole("button", { name: "Block", exact: true }).click();
-  await expect(history.first()).toContainText(/device block\s*dev console at/);
+  await expect(changes.first()).toContainText(/device block\s*dev console at/);
   await page.getByRole("button", { name: "Unblock" }).click();
-  await expect(history.first()).toContainText("device unblock");
+  await expect(changes.first()).toContainText("device unblock");
 
   await page.route("**/scl/m2m/devices/lamp-1", async route => {
     const json = await (await route.fetch()).json();
@@ -125,6 +125,26 @@ test("a device shows its values, desired state and history, and is blocked and u
   await page.unrouteAll({ behavior: "wait" });
 });
 
+test("a failing device shows the cause and the remedy, until it works again", async ({ page }) => {
+  await imported("mqtt", ["name", "siren-1", "siren-2"]);
+  await report("siren-1", [MARKUP]);
+  await report("siren-2", {});
+  await open(page, "/devices?find=siren- history:problem=*");
+  await expect(rows(page)).toHaveCount(1);
+  await page.getByRole("link", { name: "siren-1" }).click();
+  const problems = page.getByRole("region", { name: "Problems" });
+  await expect(problems).toContainText(/Message rejected.*the JSON is not an object.*must publish one JSON object/);
+  await accepted("POST", "/m2m/devices/siren-1/block");
+  await expect(() => expect(report("siren-1", {})).rejects.toThrow("CONNACK")).toPass();
+  await expect(problems).toContainText(/Login rejected.*the device is blocked.*banyan ctl device unblock siren-1/);
+  await expect(page.getByRole("table", { name: "History" }).getByRole("row", { name: /Connected/ })).toContainText("127.0.0.1");
+  await pictures(page, "device-failing");
+
+  await page.getByRole("button", { name: "Unblock" }).click();
+  await expect(() => report("siren-1", {})).toPass();
+  await expect(problems).not.toContainText("Login rejected");
+});
+
 test("a read-only user cannot block a device, whose name needs escaping", async ({ page }) => {
   await imported("tr069", ["name", "hub <b>&ü 100%"]);
   await page.route("**/api/session", async route => {
@@ -135,7 +155,7 @@ test("a read-only user cannot block a device, whose name needs escaping", async 
   await open(page, "/devices?find=hub");
   await page.getByRole("link", { name: "hub <b>&ü 100%" }).click();
   await expect(page.getByRole("heading", { name: "hub <b>&ü 100%" })).toBeVisible();
-  await expect(page.getByRole("table", { name: "History" })).toContainText("device import");
+  await expect(page.getByRole("table", { name: "Changes" })).toContainText("device import");
   await expect(page.getByRole("main")).toContainText("never seen");
   await expect(page.getByRole("button", { name: "Block" })).toHaveCount(0);
   await pictures(page, "device-never-seen");

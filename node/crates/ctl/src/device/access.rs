@@ -1,4 +1,4 @@
-//! `banyan ctl device block`, `remove`, `unblock`, `delete`, `label` and `set`.
+//! `banyan ctl device block`, `remove`, `unblock`, `delete`, `label` and `set`, for one device.
 
 use super::root_keys;
 use crate::{
@@ -8,6 +8,7 @@ use crate::{
     registry::{self, Edit, failed},
 };
 use banyan_client::{edges::combine, registry::RegistryError};
+use banyan_proto::v1::EditValues;
 use banyan_registry::{Protocol, apply::is_change};
 use clap::Args;
 use serde_json::json;
@@ -35,19 +36,33 @@ pub(crate) struct Edits {
     node: NodeArguments,
 }
 
-pub(super) async fn block(Named { device, node }: Named, output: Output) -> Result<(), CtlError> {
-    let (_, registry) = registry::open(&node).await?;
-    registry.block(&device, false).await.map_err(failed)?;
-    let edges = combine(connected(&node).await?.0);
+pub(super) async fn block(device: &str, node: &NodeArguments, output: Output) -> Result<(), CtlError> {
+    let (_, registry) = registry::open(node).await?;
+    registry.block(device, false).await.map_err(failed)?;
+    let older = older_edges(node).await?;
+    output.print(json!({ "blocked": device, "older_edges": older }), || {
+        if older.is_empty() {
+            format!("blocked {device}; it can no longer authenticate\n")
+        } else {
+            format!("stored the block of {device}\n")
+        }
+    })?;
+    require_current_edges(&older)
+}
+
+/// Returns the edges that ignore a block for the credentials in their settings.
+pub(super) async fn older_edges(node: &NodeArguments) -> Result<Vec<String>, CtlError> {
+    let edges = combine(connected(node).await?.0);
     let older = edges.iter().filter(|edge| {
         edge.release.is_empty() || OLDER_RELEASES.iter().any(|old| edge.release.starts_with(old))
     });
-    let older: Vec<String> = older.map(|edge| format!("{} {}", edge.host, edge.listen)).collect();
-    let result = json!({ "blocked": device, "older_edges": older });
+    Ok(older.map(|edge| format!("{} {}", edge.host, edge.listen)).collect())
+}
+
+pub(super) fn require_current_edges(older: &[String]) -> Result<(), CtlError> {
     if older.is_empty() {
-        return output.print(result, || format!("blocked {device}; it can no longer authenticate\n"));
+        return Ok(());
     }
-    output.print(result, || format!("stored the block of {device}\n"))?;
     Err(CtlError::NotDone(format!(
         "until you upgrade these edges, they accept the device's credentials in their settings: {}",
         older.join(", ")
@@ -65,9 +80,9 @@ pub(super) async fn remove(Named { device, node }: Named, output: Output) -> Res
         .print(json!({ "removed": device }), || format!("removed {device}; it can no longer authenticate\n"))
 }
 
-pub(super) async fn unblock(Named { device, node }: Named, output: Output) -> Result<(), CtlError> {
-    let (_, registry) = registry::open(&node).await?;
-    let was_blocked = is_change(&registry.unblock(&device).await.map_err(failed)?);
+pub(super) async fn unblock(device: &str, node: &NodeArguments, output: Output) -> Result<(), CtlError> {
+    let (_, registry) = registry::open(node).await?;
+    let was_blocked = is_change(&registry.unblock(device).await.map_err(failed)?);
     output.print(json!({ "unblocked": device, "changed": was_blocked }), || {
         if was_blocked { format!("unblocked {device}\n") } else { format!("{device} was not blocked\n") }
     })
@@ -109,10 +124,15 @@ pub(super) async fn delete(Named { device, node }: Named, output: Output) -> Res
     })
 }
 
-pub(super) async fn label(Edits { device, edits, node }: Edits, output: Output) -> Result<(), CtlError> {
-    let (_, registry) = registry::open(&node).await?;
-    let result = registry.label(&device, registry::edits(edits)).await.map_err(failed)?;
-    print_edit(&device, is_change(&result), output)
+pub(super) async fn label(
+    device: &str,
+    edits: EditValues,
+    node: &NodeArguments,
+    output: Output,
+) -> Result<(), CtlError> {
+    let (_, registry) = registry::open(node).await?;
+    let result = registry.label(device, edits).await.map_err(failed)?;
+    print_edit(device, is_change(&result), output)
 }
 
 pub(super) async fn set(Edits { device, edits, node }: Edits, output: Output) -> Result<(), CtlError> {

@@ -11,7 +11,7 @@ use crate::{
 use banyan_client::registry::{DeviceList, Registry, Search};
 use banyan_program::output::note;
 use banyan_proto::v1::{DeviceCount, DeviceView};
-use banyan_registry::{Protocol, show, times, values};
+use banyan_registry::{Protocol, history, show, times, values};
 use clap::Args;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_json::{Value, json};
@@ -27,7 +27,7 @@ pub(crate) struct List {
     #[arg(long = "where", value_name = "CONDITION")]
     conditions: Vec<String>,
     /// Only devices that were last seen at least this long ago, such as 24h
-    #[arg(long, value_name = "DURATION", value_parser = times::duration_ms, conflicts_with_all = ["online", "never_seen"])]
+    #[arg(long, value_name = "DURATION", value_parser = times::duration_ms, conflicts_with = "never_seen")]
     inactive: Option<u64>,
     /// Only devices that are online
     #[arg(long, group = "state")]
@@ -38,7 +38,10 @@ pub(crate) struct List {
     /// Only blocked devices
     #[arg(long, group = "state")]
     blocked: bool,
-    /// Count the devices by the values of this key, or by `state`; can be repeated
+    /// Only devices whose history shows a problem, such as a rejected login; `device show` names its cause
+    #[arg(long)]
+    failing: bool,
+    /// Count the devices by the values of this key, by `state`, or by `history:problem`; can be repeated
     #[arg(long, value_name = "KEY")]
     count_by: Vec<String>,
     /// Maximum number of devices. Default: 1000, and all for -o csv
@@ -52,10 +55,12 @@ pub(crate) struct List {
 }
 
 pub(super) async fn list(list: List, output: Output) -> Result<(), CtlError> {
-    let List { mut conditions, inactive, online, never_seen, blocked, count_by, limit, after, node } = list;
+    let List { mut conditions, inactive, online, never_seen, blocked, failing, count_by, limit, after, node } =
+        list;
     for (is_wanted, state) in [(online, "online"), (never_seen, "never-seen"), (blocked, "blocked")] {
         conditions.extend(is_wanted.then(|| format!("state={state}")));
     }
+    conditions.extend(failing.then(|| format!("{}=*", history::PROBLEM)));
     let (tree, registry) = registry::open(&node).await?;
     let is_plain = conditions.is_empty() && inactive.is_none() && count_by.is_empty() && after.is_none();
     if is_plain && output != Output::Csv && !registry.is_in_use() {

@@ -3,6 +3,7 @@
 use crate::table::{or_dash, table};
 use banyan_proto::v1::{DesiredValues, DeviceView};
 use banyan_registry::{presets, show, values};
+use serde_json::Value;
 
 /// Returns the device's state, credentials and labels as rows of two cells.
 pub(super) fn rows(view: &DeviceView, with_facts: bool) -> Vec<Vec<String>> {
@@ -54,4 +55,25 @@ pub(super) fn desired(view: &DeviceView) -> String {
     } else {
         table(&["PARAMETER", "DESIRED", "REPORTED", "PRESET", "STATE"], rows)
     }
+}
+
+/// Returns the table of a device's history, and then its problems with their remedies. `details` is the device as JSON.
+pub(super) fn history(details: &Value) -> String {
+    let events = |key: &str| details[key].as_array().into_iter().flatten();
+    let text = |event: &Value, key: &str| or_dash(event[key].as_str().unwrap_or_default());
+    let row = |event: &Value| {
+        let [last, kind, source, edge, cause] =
+            ["last", "event", "source", "edge", "cause"].map(|key| text(event, key));
+        vec![last, event["count"].to_string(), kind, source, edge, cause]
+    };
+    let rows: Vec<Vec<String>> = events("history").map(row).collect();
+    if rows.is_empty() {
+        return String::new();
+    }
+    let problem = |event: &Value| {
+        let rows = ["cause", "remedy"].map(|key| vec![key.to_owned(), text(event, key)]);
+        table(&["problem", &text(event, "event")], rows.to_vec())
+    };
+    table(&["LAST TIME", "COUNT", "EVENT", "FROM", "EDGE", "CAUSE"], rows)
+        + &events("problems").map(problem).collect::<String>()
 }

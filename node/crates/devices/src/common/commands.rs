@@ -42,6 +42,12 @@ fn command(open: &OpenCommand) -> Option<Command> {
     })
 }
 
+/// Returns the name of the mgmtCmd that an open command is an execution of.
+pub(crate) fn name_of(open: &[OpenCommand], key: &str) -> Option<String> {
+    let command = open.iter().find(|open| name(&open.path) == key)?.path.parent()?.parent()?;
+    command.name().map(str::to_owned)
+}
+
 /// Records that a command is being sent. Returns false if it must not be sent: another session claimed it, it was
 /// canceled, or the cluster rejected the update.
 pub(crate) async fn start(

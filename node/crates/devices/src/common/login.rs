@@ -8,7 +8,8 @@ use super::{
 use crate::{config::DeviceLogins, metrics::DeviceMetrics};
 use banyan_edge_core::{
     config::SharedConfig,
-    guard::{self, DeviceLogin, LookupError, REMOVED, Verdict},
+    guard::{self, DeviceLogin, Guard, LookupError, REMOVED, Verdict},
+    presence::Cause,
 };
 use banyan_http::{Response, identity::certificate_alias};
 use banyan_management::{
@@ -123,6 +124,7 @@ pub(crate) struct Logins {
     accounts: Mutex<Arc<Accounts>>,
     /// The device registry.
     devices: Arc<guard::Accounts>,
+    guard: Arc<Guard>,
     /// Devices that have root keys.
     registry: Arc<Registry>,
     /// True if devices need no password. The user name, or else the serial number, is then the id of the scl.
@@ -136,7 +138,7 @@ pub(crate) struct Logins {
 impl Logins {
     pub(crate) fn new(
         config: watch::Receiver<Arc<SharedConfig>>,
-        devices: Arc<guard::Accounts>,
+        guard: Arc<Guard>,
         registry: Arc<Registry>,
         metrics: Arc<DeviceMetrics>,
     ) -> Logins {
@@ -146,7 +148,8 @@ impl Logins {
         let open = current.open;
         let plaintext = current.plaintext_credentials;
         let accounts = Mutex::new(Accounts::new(current));
-        Logins { config, accounts, devices, registry, open, plaintext, nonces, metrics }
+        let devices = Arc::clone(guard.accounts());
+        Logins { config, accounts, devices, guard, registry, open, plaintext, nonces, metrics }
     }
 
     fn accounts(&self) -> Arc<Accounts> {
@@ -186,6 +189,12 @@ impl Logins {
             Err(AuthFailure::Unknown) if !peer.certificates.is_empty() => {
                 let name = Certificate::of(peer).map(|certificate| certificate.name).unwrap_or_default();
                 strangers.add(id, &name, source, "the device's certificate is not listed");
+                self.guard.record_failed_login(
+                    (LoginKind::Certificate, &name),
+                    Cause::LoginRejected,
+                    "the certificate has expired",
+                    source,
+                );
             }
             Err(AuthFailure::Unknown) => {
                 strangers.challenge(
@@ -239,6 +248,7 @@ impl Logins {
         if is_removed {
             self.metrics.sessions.refused.inc();
             warn!(%device, %source, why = REMOVED, "device authentication failed");
+            self.guard.presence().record(device, Cause::Blocked, "", Some(source));
         }
         Ok(!is_removed)
     }
@@ -404,7 +414,18 @@ impl Logins {
         }
         self.metrics.sessions.refused.inc();
         warn!(user = login.user(), source = %peer.address, why, "device authentication failed");
+        self.record_failure(login.user(), why, peer.address);
         Err(AuthFailure::Refused(user(), why))
+    }
+
+    /// Adds a failed login to the history of the device that has this user.
+    fn record_failure(&self, user: &str, why: &'static str, source: SocketAddr) {
+        let (cause, detail) = match why {
+            WRONG_PASSWORD => (Cause::WrongSecret, ""),
+            UNKNOWN_USER => (Cause::LoginRejected, "the device has no password"),
+            _ => (Cause::LoginRejected, why),
+        };
+        self.guard.record_failed_login((LoginKind::User, user), cause, detail, source);
     }
 
     /// Returns the entity that a certificate identifies. A connection can outlast its certificate, so the expiry is
@@ -503,6 +524,7 @@ impl Logins {
         self.metrics.sessions.refused.inc();
         warn!(user, why, "device rejected");
         self.metrics.strangers.add(&dm_device(user), user, source, why);
+        self.record_failure(user, why, source);
         Ok(Vec::new())
     }
 

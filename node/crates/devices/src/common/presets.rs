@@ -13,7 +13,11 @@ use banyan_management::{
 use banyan_model::Path;
 use banyan_program::clock;
 use banyan_proto::v1::{self, PresetState, registry_operation::Kind};
-use banyan_registry::{Protocol, device, presets, values};
+use banyan_registry::{
+    Protocol, device, presets, values,
+    wildcards::{self, Instances},
+};
+use std::collections::BTreeSet;
 use tracing::warn;
 
 /// The `Change::number` of the first preset. The others count down from it.
@@ -26,12 +30,14 @@ pub(crate) struct PresetRound {
     checks_drift: bool,
     /// `None` until the session has reported the device's facts.
     desired: Option<Vec<v1::DesiredValues>>,
+    /// The changes that wait for the instances of a table.
+    pub(crate) unexpanded: Vec<Change>,
     results: Vec<v1::AppliedPreset>,
 }
 
 impl PresetRound {
     pub(crate) fn new(protocol: Protocol, checks_drift: bool) -> PresetRound {
-        PresetRound { protocol, checks_drift, desired: None, results: Vec::new() }
+        PresetRound { protocol, checks_drift, desired: None, unexpanded: Vec::new(), results: Vec::new() }
     }
 
     pub(crate) fn has_started(&self) -> bool {
@@ -43,12 +49,42 @@ impl PresetRound {
         self.desired.iter().flatten().flat_map(|source| &source.values)
     }
 
+    /// Removes and returns the unexpanded changes, with a parameter for each instance that a wildcard stands for.
+    ///
+    /// # Errors
+    /// The tables whose instances must be queried first.
+    pub(crate) fn expand(
+        &mut self,
+        instances: impl Fn(&str) -> Instances,
+    ) -> Result<Vec<Change>, Vec<String>> {
+        let desired = self.desired.as_deref().unwrap_or_default();
+        let mut changes = Vec::new();
+        let mut tables = BTreeSet::new();
+        for change in &self.unexpanded {
+            let sources = index_of(change.number).and_then(|index| desired.get(index..)).unwrap_or_default();
+            let expansion = wildcards::expand(&change.parameters, sources, &instances);
+            changes.push(Change { number: change.number, parameters: expansion.parameters, deleted: None });
+            tables.extend(expansion.unknown_tables);
+        }
+        if !tables.is_empty() {
+            return Err(tables.into_iter().collect());
+        }
+        self.unexpanded.clear();
+        Ok(changes)
+    }
+
+    /// Drops the results of this session, because the device is about to lose its values.
+    pub(crate) fn discard_results(&mut self) {
+        self.results.clear();
+    }
+
     /// Keeps the outcomes of the presets' changes, and returns the others.
     pub(crate) fn take_outcomes(&mut self, mut outcomes: Vec<Outcome>) -> Vec<Outcome> {
         outcomes.retain(|outcome| {
             let Outcome::Changed(number, result) = outcome else { return true };
-            let index = FIRST.checked_sub(*number).and_then(|index| usize::try_from(index).ok());
-            let Some(source) = index.and_then(|index| self.desired.as_ref()?.get(index)) else { return true };
+            let Some(source) = index_of(*number).and_then(|index| self.desired.as_ref()?.get(index)) else {
+                return true;
+            };
             let fault = result.as_ref().err().map(|fault| format!("{} {}", fault.code, fault.text));
             if fault.is_some() || source.state() != PresetState::InSync {
                 let (preset, digest) = (source.preset.clone(), source.digest);
@@ -63,6 +99,11 @@ impl PresetRound {
         });
         outcomes
     }
+}
+
+/// Returns the position among the sources that a change has, if it is that of a preset.
+fn index_of(number: u64) -> Option<usize> {
+    usize::try_from(FIRST.checked_sub(number)?).ok()
 }
 
 impl ResultRecorder {

@@ -3,7 +3,11 @@
 use super::{CREDENTIALS, NEW_PASSWORD, commands, now, stored::TreeClient, trace::Trace};
 use crate::metrics::DeviceMetrics;
 use banyan_client::{Client, registry::Registry};
-use banyan_edge_core::{config::millis, inbound::EdgeContext};
+use banyan_edge_core::{
+    config::millis,
+    inbound::EdgeContext,
+    presence::{Cause, Presence},
+};
 use banyan_management::edit::Outcome;
 use banyan_model::{Path, Scl, Timestamp, query::DeviceState};
 use std::{sync::Arc, time::Duration};
@@ -14,6 +18,7 @@ use tracing::{info, warn};
 pub(crate) struct ResultRecorder {
     client: Client,
     pub(super) registry: Registry,
+    presence: Arc<Presence>,
     /// Timeout for requests to the tree.
     pub(crate) timeout: Duration,
     pub(super) metrics: Arc<DeviceMetrics>,
@@ -23,7 +28,13 @@ impl ResultRecorder {
     pub(crate) fn new(edge: &EdgeContext, metrics: Arc<DeviceMetrics>) -> ResultRecorder {
         let timeout = millis(edge.config.request_timeout_ms);
         let registry = Registry::new(edge.client.clone(), timeout);
-        ResultRecorder { client: edge.client.clone(), registry, timeout, metrics }
+        ResultRecorder {
+            client: edge.client.clone(),
+            registry,
+            presence: Arc::clone(edge.guard.presence()),
+            timeout,
+            metrics,
+        }
     }
 
     pub(crate) fn deadline(&self) -> Instant {
@@ -93,6 +104,7 @@ impl ResultRecorder {
                         command_end.fault.as_ref().map(|fault| format!("{} {}", fault.code, fault.text));
                     info!(%device, command = command_end.key, fault, "device command finished");
                     self.metrics.commands.count(command_end.fault.is_none());
+                    let name = commands::name_of(&state.commands, &command_end.key);
                     commands::end(
                         &self.client,
                         &mgmt_objs,
@@ -102,6 +114,18 @@ impl ResultRecorder {
                     )
                     .await
                     .map_err(|error| error.to_string())?;
+                    match (name, fault) {
+                        (Some(name), None) => {
+                            self.presence.record(device, Cause::CommandSucceeded, &name, None)
+                        }
+                        (Some(name), Some(fault)) => self.presence.record(
+                            device,
+                            Cause::CommandFailed,
+                            &format!("{name}: {fault}"),
+                            None,
+                        ),
+                        (None, _) => {}
+                    }
                 }
                 Outcome::Changed(CREDENTIALS | NEW_PASSWORD, Ok(())) => {}
                 Outcome::Changed(NEW_PASSWORD, Err(fault)) => {

@@ -11,13 +11,11 @@ use banyan_model::{
     tables::{Category, Mode, Shape},
     value::Struct,
 };
+use banyan_registry::commands;
 use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 use std::collections::HashSet;
 use tracing::warn;
 
-/// Commands that are created once for every device: name and `cmdType`.
-const COMMANDS: [(&str, &str); 4] =
-    [("reboot", "REBOOT"), ("reset", "RESET"), ("download", "DOWNLOAD"), ("changeSoftware", "CHANGEDUSTATE")];
 /// The types of parameters resources, each with the type of the management object that contains it and the type of its
 /// action.
 const PARTS: [(&str, &str, Option<&str>); 4] = [
@@ -52,7 +50,7 @@ impl TreeClient<'_> {
         // rest.
         let (info, rest): (Vec<_>, Vec<_>) = objects.iter().partition(is_info);
         let is_new = !info.is_empty() && !resources.names.contains(DEVICE_INFO);
-        let commands = COMMANDS.iter().filter(|_| is_new);
+        let commands = commands::COMMON.iter().filter(|_| is_new);
         let commands = commands.map(|command| resources.add_command(*command).boxed());
         let restart = is_new.then(|| resources.add_restart().boxed());
         let rest = rest.into_iter().map(|object| resources.write(object).boxed());

@@ -8,7 +8,10 @@ use super::{
     login::Logins,
 };
 use crate::{metrics::DeviceMetrics, tr069::datagrams::DatagramPort};
-use banyan_edge_core::outbound::{Delivery, Outbound};
+use banyan_edge_core::{
+    outbound::{Delivery, Outbound},
+    presence::{Cause, Presence},
+};
 use banyan_http::{Client, SendError};
 use banyan_management::challenge::Challenges;
 use banyan_model::Path;
@@ -37,6 +40,7 @@ pub(crate) struct ConnectionRequests {
     pub(crate) datagrams: Arc<DatagramPort>,
     /// For devices with a telephone number.
     pub(crate) hooks: Arc<Hooks>,
+    pub(crate) presence: Arc<Presence>,
     pub(crate) metrics: Arc<DeviceMetrics>,
 }
 
@@ -99,6 +103,9 @@ impl ConnectionRequests {
         let device = Path::parse(scl).unwrap_or_default();
         let response = self.send_by_scheme(address.trim(), &device, limit).await;
         let is_new_failure = failures::record(&self.metrics.strangers, &device, &response);
+        if let Some(why) = failures::reason(&response) {
+            self.presence.record(&device, Cause::WakeFailed, &why, None);
+        }
         if is_new_failure && matches!(response, Ok(StatusCode::UNAUTHORIZED)) {
             warn!(%device, address, "device rejected the connection request credentials");
         }

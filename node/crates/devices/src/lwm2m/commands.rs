@@ -13,19 +13,6 @@ use banyan_management::{
 };
 use banyan_model::{command_values, execute::ACTION, query::OpenCommand};
 
-/// The names and types of the commands that only LwM2M devices have. ETSI M2M has no types for them. Without a resource,
-/// `execute` triggers a registration update. The others have a type that release 0.3.0 rejects for these devices.
-pub(super) const COMMANDS: [(&str, &str); 9] = [
-    ("execute", "SCHEDULEINFORM"),
-    ("read", "UPLOAD"),
-    ("discover", "UPLOAD"),
-    ("observe", "UPLOAD"),
-    ("cancel", "UPLOAD"),
-    ("attributes", "UPLOAD"),
-    ("write", "UPLOAD"),
-    ("create", "UPLOAD"),
-    ("delete", "UPLOAD"),
-];
 /// Timeout in minutes for a sent command, unless its `minutes` argument overrides it.
 const MINUTES: u64 = 60;
 

@@ -6,7 +6,7 @@
 use super::{Dropped, LwM2m, device::Device, record::Record};
 use crate::common::{login::is_device, stored::check_status};
 use banyan_coap::protocol::{Answer, Code, Link, Message, mapping::entity_tag};
-use banyan_edge_core::guard::REMOVED;
+use banyan_edge_core::{guard::REMOVED, presence::Cause};
 use banyan_management::common::DeviceId;
 use banyan_model::{Body, Entity, Method, Path, Representation, ResourceType, StatusCode, Value};
 use banyan_net::{Source, TenantId};
@@ -157,10 +157,16 @@ impl LwM2m {
         Ok(candidates.into_iter().max_by_key(|(_, record)| record.contact_ms))
     }
 
-    /// Rejects a device with an error response, and adds it to the list of rejected devices.
+    /// Rejects a device with an error response, and adds it to its history and to the list of rejected devices.
     pub(crate) fn refuse(&self, endpoint: &str, link: &Link, code: Code, why: &str) -> Answer {
         self.metrics.lwm2m.refused.inc();
         self.list_rejected(endpoint, link, why);
+        let cause = if code == Code::FORBIDDEN { Cause::LoginRejected } else { Cause::InvalidMessage };
+        let device = match link.owner() {
+            Some(owner) => self.scl.local_path(&self.scl.entity(&owner.entity).0),
+            None => self.trusts(link).then(|| scl_of(endpoint)),
+        };
+        device.inspect(|device| self.guard.record_rejection(device, cause, why, link.address()));
         Message::diagnostic(code, why).into()
     }
 

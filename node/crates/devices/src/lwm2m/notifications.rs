@@ -11,7 +11,7 @@ use super::{
     values::{Rejection, has_own_time},
 };
 use banyan_coap::protocol::{Answer, Code, Kind, Link, LinkError, Message, option};
-use banyan_edge_core::guard::REMOVED;
+use banyan_edge_core::{guard::REMOVED, presence::Cause};
 use banyan_management::lwm2m::{self, Format, ResourcePath};
 use banyan_model::Entity;
 use banyan_program::clock;
@@ -231,7 +231,9 @@ impl LwM2m {
         let why: String = why.chars().filter(|c| !c.is_control()).take(REASON_CHARACTERS_MAX).collect();
         warn!(device = %device.path, why, "rejected an LwM2M value");
         self.metrics.lwm2m.invalid.inc();
-        self.list_rejected(&device.record().registration.endpoint, link, &format!("value not stored: {why}"));
+        let detail = format!("value not stored: {why}");
+        self.list_rejected(&device.record().registration.endpoint, link, &detail);
+        self.guard.presence().record(&device.path, Cause::InvalidMessage, &detail, Some(link.address()));
         why
     }
 }

@@ -7,11 +7,12 @@ use super::{
     session::Lwm2mSession,
 };
 use crate::common::presets::PresetRound;
-use banyan_management::{common::Fault, edit::Outcome, mapping::Object};
+use banyan_management::{common::Fault, edit::Outcome, lwm2m::Registration, mapping::Object};
 use banyan_model::Path;
 use banyan_registry::{
     Protocol,
     profile::{PREFIX, Profile},
+    wildcards::Instances,
 };
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
@@ -58,6 +59,10 @@ impl Lwm2mSession<'_> {
         self.setup.is_described |=
             changes.iter().flat_map(|change| &change.parameters).all(|(name, _)| name.starts_with(PREFIX));
         faults.extend(self.set_up_observations().await?);
+        round.unexpanded = changes;
+        // The registration lists all instances, so no table is unknown.
+        let changes =
+            round.expand(|table| registered_instances(&self.record.registration, table)).unwrap_or_default();
         for change in changes {
             let fault =
                 faults.iter().find(|(setting, _)| change.parameters.iter().any(|(name, _)| name == setting));
@@ -86,4 +91,19 @@ impl Lwm2mSession<'_> {
         accepted!(self.requester.write_by_instance(&mut differing).await?);
         self.follow_lifetime(&differing).await.map(Ok)
     }
+}
+
+/// Returns the instances of an object, whose path is given as `/3303/`.
+fn registered_instances(registration: &Registration, table: &str) -> Instances {
+    let object = table.trim_matches('/').parse::<u16>().ok();
+    let paths: Vec<_> = registration
+        .objects
+        .iter()
+        .map(|path| path.ids())
+        .filter(|ids| ids.first().copied() == object)
+        .collect();
+    if paths.is_empty() {
+        return Instances::NoTable;
+    }
+    Instances::Listed(paths.iter().filter_map(|ids| ids.get(1)).map(u16::to_string).collect())
 }

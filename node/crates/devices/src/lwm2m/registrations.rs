@@ -7,6 +7,7 @@ use super::{
     record::{ATTEMPTS_MAX, CONTENDED, Record},
 };
 use banyan_coap::protocol::{Answer, Code, Link, Message, option};
+use banyan_edge_core::presence::Cause;
 use banyan_management::lwm2m::Registration;
 use banyan_model::{Entity, Path};
 use banyan_program::clock;
@@ -69,6 +70,7 @@ impl LwM2m {
             }
             info!(device = %path, endpoint, source = %link.address(), "LwM2M device registered");
             self.metrics.lwm2m.registered.inc();
+            self.guard.presence().record(&path, Cause::Connected, "LwM2M registration", Some(link.address()));
             self.metrics.strangers.remove(&rejected_id(endpoint), link.address());
             let mut response = Message::new(Code::CREATED);
             response.add(option::LOCATION_PATH, "rd");
@@ -127,6 +129,7 @@ impl LwM2m {
             if self.delete_record(&path, &record).await? {
                 info!(device = %path, source = %link.address(), "LwM2M device deregistered");
                 self.metrics.lwm2m.deregistered.inc();
+                self.guard.presence().record(&path, Cause::Disconnected, "", Some(link.address()));
                 self.guard.presence().contact(&path, Protocol::Lwm2m, Duration::ZERO);
                 let device = self.memory.lock().devices.pop(&path);
                 device.inspect(|device| device.contact.lock().interrupt_session());
@@ -193,6 +196,7 @@ impl LwM2m {
             }
             info!(device = %device.path, "LwM2M registration expired");
             self.metrics.lwm2m.expired.inc();
+            self.guard.presence().record(&device.path, Cause::RegistrationExpired, "", None);
         }
         if is_silent(device) {
             self.memory.lock().devices.pop(&device.path);

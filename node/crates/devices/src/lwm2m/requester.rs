@@ -1,5 +1,6 @@
 //! Sends requests to one device over one link, with timeouts that suit its network.
 
+use super::traced;
 use crate::common::trace::Trace;
 use banyan_coap::{
     config::Coap,
@@ -163,7 +164,8 @@ impl<'a> Requester<'a> {
     pub(super) async fn send_once(&mut self, request: Message, offset: Option<&mut usize>) -> Reply<Message> {
         let method =
             ["GET", "POST", "PUT", "DELETE", "FETCH", "PATCH", "iPATCH"][usize::from(request.code.0 - 1)];
-        let line = format!("{method} /{}", request.texts(option::URI_PATH).join("/"));
+        let path = format!("/{}", request.texts(option::URI_PATH).join("/"));
+        let line = format!("{method} {path}");
         let bytes = request.payload.len();
         self.trace.add_sent(&format!("{line}, {bytes} bytes"));
         let link = self.traits.tune(&self.link, &self.profile);
@@ -186,7 +188,10 @@ impl<'a> Requester<'a> {
         if bytes.max(response.payload.len()) <= limits.block_bytes {
             self.traits.add_round_trip(start.elapsed());
         }
-        self.trace.add_received(&format!("{}, {} bytes", response.code, response.payload.len()));
+        if !self.trace.change_numbers.is_empty() {
+            let below_root = path.strip_prefix(self.root.trim_end_matches('/')).unwrap_or(&path);
+            self.trace.add_received(&traced::response(below_root, &response));
+        }
         if response.code.is_success() {
             return Ok(Ok(response));
         }

@@ -3,7 +3,6 @@
 
 use super::{
     LwM2m,
-    commands::COMMANDS,
     device::{Device, PendingWork},
     record::{Record, Setup, State},
     requester::{Requester, SessionError},
@@ -22,6 +21,7 @@ use banyan_model::{
     contact::LWM2M_SCHEME,
     query::{DeviceState, ParameterChange},
 };
+use banyan_registry::commands;
 use std::{mem, sync::Arc, time::Duration};
 use tracing::{debug, warn};
 
@@ -206,7 +206,7 @@ impl<'a> Lwm2mSession<'a> {
             Ok(()) | Err(Unstored::Queued | Unstored::Rejected(_)) => {}
             Err(Unstored::Failed(why)) => return Err(SessionError::Tree(why)),
         }
-        self.server.tree().add_commands(path, &COMMANDS).await.map_err(SessionError::Tree)?;
+        self.server.tree().add_commands(path, &commands::LWM2M).await.map_err(SessionError::Tree)?;
         Ok(description)
     }
 

@@ -47,3 +47,18 @@ fn a_setting_that_is_invalid_or_that_a_device_rejects_is_reported() {
         assert!(response.body().contains("unknown setting"), "{response:?}");
     });
 }
+
+#[test]
+fn a_wildcard_in_a_value_stands_for_the_registered_instances() {
+    with_scl(async |scl| {
+        scl.set_profile(json!({"/3303/*/5750": "cellar"})).await;
+        let device = Device::new(scl, "m");
+        device.state().set("/3303/4/5750", "attic");
+        assert_eq!(device.register_objects("", "</3/0>,</3303/0>,</3303/4>").await, Code::CREATED);
+        scl.wait_for_text("/m2m/devices/m", "in-sync").await;
+        assert_eq!(
+            ["/3303/0/5750", "/3303/4/5750"].map(|path| device.state().values[path].clone()),
+            ["cellar"; 2]
+        );
+    });
+}

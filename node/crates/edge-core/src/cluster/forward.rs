@@ -21,6 +21,7 @@ use banyan_model::{
 };
 use banyan_net::Peer;
 use banyan_program::rarely::rarely;
+use banyan_registry::documents::REPORTED;
 use std::{sync::Arc, time::Duration};
 use tokio::time;
 use tracing::{debug, error};
@@ -137,8 +138,12 @@ impl Forwarder {
             _ => None,
         };
         let container = container_posted_to(request);
+        let reporter = reporting_application(request);
         let deadline = time::Instant::now() + self.timeout;
         let response = self.client.submit_in_place(RequestId::default(), request, deadline).await;
+        if let Some(application) = reporter {
+            self.guard.presence().has_reported(&application);
+        }
         let response = response.map(|response| match (name, container) {
             (_, Some(container)) => with_instances_hint(&container, response),
             (Some(attribute), None) => with_name_of(attribute.field.name, response),
@@ -276,6 +281,18 @@ fn unknown_address(uri: &str) -> Refusal {
         None => format!("no registered SCL has this address: {uri}"),
     };
     Refusal::new(StatusCode::NotFound, why)
+}
+
+/// Returns the application to whose container `reported` a request adds a message.
+fn reporting_application(request: &RequestPrimitive) -> Option<Path> {
+    match request.target.segments() {
+        [collection, name, _, container, _]
+            if request.method == Method::Create && container == REPORTED && collection == "applications" =>
+        {
+            Some(Path::scl_base().child("applications").child(name.as_str()))
+        }
+        _ => None,
+    }
 }
 
 /// Returns the container if a value or a container is posted directly to it, a common beginner's mistake.

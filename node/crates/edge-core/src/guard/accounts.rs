@@ -158,8 +158,7 @@ impl Accounts {
         login: &str,
         find: impl Fn(&Arc<Account>) -> Option<DeviceLogin>,
     ) -> Result<(Verdict, Option<Arc<Account>>), LookupError> {
-        let cached = self.cache.get(cache_key(kind, login).as_bytes()).flatten().flatten();
-        if let Some(login) = cached.as_ref().and_then(&find) {
+        if let Some(login) = self.cached(kind, login).as_ref().and_then(&find) {
             return Ok((Verdict::Accepted(login), None));
         }
         let account = self.look_up(kind, login).await?;
@@ -206,6 +205,11 @@ impl Accounts {
             Ok(Some(Accepted::of_node(node, account.filter(|account| account.path == *path))))
         };
         Ok(self.cache.find(path_key(path).as_bytes(), query).await?.flatten())
+    }
+
+    /// Returns the account that has a login name, if it was looked up recently.
+    pub(super) fn cached(&self, kind: LoginKind, login: &str) -> Option<Arc<Account>> {
+        self.cache.get(cache_key(kind, login).as_bytes()).flatten().flatten()
     }
 
     pub(super) fn cached_at(&self, path: &Path) -> Option<Option<Arc<Account>>> {

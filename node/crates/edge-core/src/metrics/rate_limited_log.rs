@@ -10,11 +10,11 @@ const LINES_MAX: usize = 20;
 
 /// Allows one line for each reason in every period.
 #[derive(Debug, Default)]
-pub(crate) struct RateLimitedLog(Mutex<Option<(Instant, HashSet<String>)>>);
+pub struct RateLimitedLog(Mutex<Option<(Instant, HashSet<String>)>>);
 
 impl RateLimitedLog {
     /// Returns true if a line with this reason may be written now.
-    pub(crate) fn allows(&self, reason: &str) -> bool {
+    pub fn allows(&self, reason: &str) -> bool {
         let mut period = self.0.lock();
         period.take_if(|(start, _)| start.elapsed() >= PERIOD);
         let (_, reasons) = period.get_or_insert_with(|| (Instant::now(), HashSet::new()));

@@ -3,11 +3,13 @@
 mod changes;
 mod query;
 mod reads;
+mod wide;
 
 use super::HttpApi;
 use crate::inbound::EdgeBinding;
 use banyan_client::{
     Client, RequestError,
+    internal::WideChange,
     registry::{Registry, RegistryError},
 };
 use banyan_http::{RequestBody, Response, identity::Claims, refusal};
@@ -73,8 +75,16 @@ impl DevicesApi {
         }
         let memory = binding.handler().guard.memory(TenantId::of(&self.scl, &entity));
         let body = banyan_http::memory::read_body(binding, head, body, &memory).await.map_err(Failure)?;
-        if (&head.method, &path[..]) == (&Method::POST, &["devices"][..]) {
-            return self.import(&body.bytes, query).await;
+        match (head.method.as_str(), &path[..]) {
+            ("POST", ["devices"]) => return self.import(&body.bytes, query).await,
+            ("POST", ["devices", "block"]) => return self.change_all(WideChange::Block, query).await,
+            ("POST", ["devices", "unblock"]) => return self.change_all(WideChange::Unblock, query).await,
+            ("POST", ["devices", "labels"]) => {
+                return self.change_all(WideChange::Label(changes::edit(&body.bytes)?), query).await;
+            }
+            ("PUT", ["presets", name]) => return self.put_preset(name, &body.bytes, query).await,
+            ("POST", ["presets", name]) => return self.edit_preset(name, &body.bytes, query).await,
+            _ => {}
         }
         query.finish()?;
         match (head.method.as_str(), &path[..]) {
@@ -93,7 +103,6 @@ impl DevicesApi {
             ("POST", ["devices", name, "values"]) => {
                 changes::done(name, &self.registry.set(name, changes::edit(&body.bytes)?).await?)
             }
-            ("PUT", ["presets", name]) => self.put_preset(name, &body.bytes).await,
             ("DELETE", ["presets", name]) => changes::done(name, &self.registry.delete_preset(name).await?),
             _ => Err(unknown(&head.method, &path)),
         }

@@ -135,6 +135,8 @@ enum Selection {
     Mapped,
     All,
     These(Vec<String>),
+    /// No value, but the numbers of the objects in a table.
+    Instances,
 }
 
 /// The action to take in response to a message.
@@ -322,6 +324,7 @@ impl Session {
         // Some devices list the path itself, too.
         let below = names.iter().filter(|name| name.len() > path.len() && name.starts_with(path));
         let (objects, parameters): (Vec<String>, Vec<String>) = match selection {
+            Selection::Instances => return self.findings.add_instances(path, Some(names)),
             Selection::These(wanted) => {
                 (Vec::new(), names.iter().filter(|name| wanted.contains(name)).cloned().collect())
             }

@@ -21,6 +21,7 @@ use crate::{
     request::RequestRouter,
     subtree::{ShardHandle, Shards},
 };
+use banyan_client::{internal::check_selector, registry::RegistryError};
 use banyan_model::{
     Body, Entity, Method, Path, Representation, RequestId, RequestPrimitive, ResourceType, ResponsePrimitive,
     StatusCode, Value, group, index::Term, placement::ShardId, primitive::Listing, record::Resource,
@@ -119,6 +120,15 @@ impl Driver {
             return Err("where: only the SCL itself may select devices from the registry".to_owned());
         }
         if let Some(conditions) = conditions.filter(|_| !progress.has_roster) {
+            if !campaign.is_forced
+                && let Err(error) =
+                    check_selector(&registry, conditions, "set the element force to true").await
+            {
+                if matches!(error, RegistryError::Rejected(_)) && registry.is_in_use() {
+                    progress.plan.end = Some(plan::End::Stopped);
+                }
+                return Err(format!("where: {error}"));
+            }
             let devices = progress.selection.start(&registry, conditions).await;
             progress.plan.devices =
                 devices.map_err(|error| format!("failed to count the devices: {error}"))?;

@@ -3,31 +3,43 @@
 //! A device is checked when it has had a contact, when an operator has changed it, and, while it is connected, when a
 //! preset changes. After a failover the edges report their devices again, which repeats the checks.
 
+use super::topics::{DeviceTopics, StoredMessage};
 use crate::{
     request::{RegistryFailure, RequestRouter},
     subtree::{ShardError, ShardHandle},
 };
-use banyan_broker::address;
-use banyan_model::{Body, Entity, Method, Path, RequestPrimitive, StatusCode, Value};
-use banyan_proto::v1::{self, BrokerStatus, PresetState, broker_operation, registry_operation::Kind};
+use banyan_model::Timestamp;
+use banyan_proto::{
+    release::LaterFeature,
+    v1::{self, DeviceEventCause, PresetState, registry_operation::Kind},
+};
 use banyan_registry::{
     Protocol,
     documents::{self, DESIRED, REPORTED},
+    history,
     presets::Presets,
     records, values,
 };
-use bytes::Bytes;
 use futures_util::{StreamExt, stream};
-use prost::Message;
-use std::time::Duration;
-use tokio::time::{Instant, timeout};
 
-const TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of devices of a shard that one round checks, and that it checks concurrently.
 const CHECKS_MAX: usize = 2_048;
 const CONCURRENCY_MAX: usize = 16;
 /// Number of documents that the container `desired` keeps.
 const DOCUMENTS_KEPT: u64 = 10;
+/// Time before a device's newest report from which a new leader reads, because it does not know what its predecessor has read.
+const REREAD_MS: i64 = 10 * 60_000;
+
+/// What a check has found.
+#[derive(Default)]
+struct Findings {
+    /// The changes to the device's record, if there are any.
+    report: Option<v1::DeviceReport>,
+    /// The messages on `reported` that were ignored.
+    events: Vec<v1::DeviceEvent>,
+    /// The time of the newest message that was read.
+    reported_until: Option<Timestamp>,
+}
 
 pub(super) async fn check(router: &RequestRouter, shard: &ShardHandle) -> Result<(), RegistryFailure> {
     let state = router.leader_state(shard);
@@ -37,115 +49,103 @@ pub(super) async fn check(router: &RequestRouter, shard: &ShardHandle) -> Result
     let presets = &router.presets().await?;
     let due = state.lock().take_unchecked(presets.version(), CHECKS_MAX);
     let check = |(name, has_reported): (String, bool)| async move {
-        (check_device(router, shard, presets, &name, has_reported).await, name, has_reported)
+        (check_device(router, shard, presets, &name, has_reported).await, name)
     };
     let checks: Vec<_> = stream::iter(due).map(check).buffer_unordered(CONCURRENCY_MAX).collect().await;
     let mut reports = Vec::new();
-    let mut unfinished = Vec::new();
-    for (result, name, has_reported) in checks {
-        match result {
-            Ok(None) => continue,
-            Ok(Some(report)) => reports.push((name.clone(), Kind::Report(report))),
-            Err(_) => _ = state.lock().unchecked.insert(name.clone(), true),
+    let mut ignored = Vec::new();
+    let mut read = Vec::new();
+    for (result, name) in checks {
+        let Ok(Findings { report, events, reported_until }) = result else {
+            state.lock().unchecked.insert(name, true);
+            continue;
+        };
+        read.extend(reported_until.map(|time| (name.clone(), time)));
+        reports.extend(report.map(|report| (name.clone(), Kind::Report(report))));
+        if !events.is_empty() {
+            ignored.push(v1::DeviceEvents { name, is_managed: false, events });
         }
-        unfinished.push((name, has_reported));
     }
-    let stored = router.apply_own(shard, reports).await;
-    if stored.is_err() {
-        state.lock().unchecked.extend(unfinished);
+    let changed: Vec<String> = reports.iter().map(|(name, _)| name.clone()).collect();
+    if let Err(failure) = router.apply_own(shard, reports).await {
+        state.lock().unchecked.extend(changed.into_iter().map(|name| (name, true)));
+        return Err(failure);
     }
-    stored
+    read.into_iter().for_each(|(name, time)| state.lock().presence.set_reported_until(&name, time));
+    router.add_events(shard, ignored).await
 }
 
-/// Returns the changes to a device's record, if there are any.
 async fn check_device(
     router: &RequestRouter,
     shard: &ShardHandle,
     presets: &Presets,
     name: &str,
     has_reported: bool,
-) -> Result<Option<v1::DeviceReport>, ShardError> {
+) -> Result<Findings, ShardError> {
     let record = shard.peek_records(|view| records::device(view, name))?;
     let is_active =
         |record: &v1::DeviceRecord| !record.is_blocked && !Protocol::stored(&record.protocol).is_managed();
-    let Some(before) = record.filter(is_active) else { return Ok(None) };
-    let device = Device { router, shard, path: Protocol::Mqtt.path(name) };
+    let mut findings = Findings::default();
+    let Some(before) = record.filter(is_active) else { return Ok(findings) };
+    let device = DeviceTopics { router, shard, path: Protocol::Mqtt.path(name) };
     let mut record = before.clone();
     let mut report = v1::DeviceReport { protocol: record.protocol.clone(), ..v1::DeviceReport::default() };
     let is_pending =
         |desired: &[v1::DesiredValues]| desired.iter().any(|one| one.state() == PresetState::Pending);
     let mut desired = presets.desired(&record);
-    if (has_reported || is_pending(&desired))
-        && let Some(document) = device.latest(REPORTED).await?
-        && let Some((facts, reported)) = documents::reported(&document, &desired)
-    {
-        facts.iter().for_each(|fact| values::set(&mut record.facts, fact.clone()));
-        record.reported.clone_from(&reported);
-        (report.facts, report.reported) = (facts, Some(v1::ReportedValues { values: reported }));
+    if has_reported || is_pending(&desired) {
+        let reported_until = router.leader_state(shard).lock().presence.reported_until(name);
+        for (time, document) in unread_reports(&device, reported_until).await? {
+            findings.reported_until = Some(time);
+            match documents::merge(&mut record, &document, &desired) {
+                Ok(facts) => facts.into_iter().for_each(|fact| values::set(&mut report.facts, fact)),
+                // An empty message only clears the retained one.
+                Err(_) if document.is_empty() => {}
+                Err(why) => {
+                    history::add(
+                        &mut findings.events,
+                        history::event(DeviceEventCause::InvalidReport, &why, String::new(), time.0),
+                    );
+                }
+            }
+        }
+        report.facts.iter().for_each(|fact| values::set_reported_fact(&mut record, fact.clone()));
+        if !shard.group().uses_later(LaterFeature::FleetOperations) {
+            record.reported_texts.clear();
+        }
+        report.reported = Some(v1::ReportedValues {
+            values: record.reported.clone(),
+            texts: record.reported_texts.clone(),
+        });
         desired = presets.desired(&record);
     }
     let (document, digest) = documents::desired(&desired);
     // The device may have deleted its application, and the document with it.
-    if digest != record.published || is_pending(&desired) && device.latest(DESIRED).await?.is_none() {
-        if !device.publish(document).await? {
-            return Ok((record != before).then_some(report));
-        }
+    if (digest != record.published || is_pending(&desired) && device.latest(DESIRED).await?.is_none())
+        && device.publish(DESIRED, vec![document], DOCUMENTS_KEPT).await?
+    {
         (record.published, report.published) = (digest, Some(digest));
     }
-    Ok((record != before).then_some(report))
+    findings.report = (record != before).then_some(report);
+    Ok(findings)
 }
 
-/// Requests on behalf of a device.
-struct Device<'a> {
-    router: &'a RequestRouter,
-    shard: &'a ShardHandle,
-    path: Path,
-}
-
-impl Device<'_> {
-    fn entity(&self) -> String {
-        self.shard.scl().address(&self.path)
-    }
-
-    /// Returns the newest content of one of the device's containers.
-    async fn latest(&self, container: &str) -> Result<Option<Bytes>, ShardError> {
-        let latest = self.path.child("containers").child(container).child("contentInstances").child("latest");
-        let request = RequestPrimitive::new(Method::Retrieve, latest, Entity(self.entity()));
-        let response = self.router.client().submit(request, Instant::now() + TIMEOUT).await;
-        let response = response.ok().filter(|response| response.status != StatusCode::ServiceUnavailable);
-        Ok(match response.ok_or(ShardError::busy("the device's application did not respond"))?.body {
-            Body::Representation(instance) => match instance.get("content") {
-                Some(Value::Content(content)) => Some(content.bytes.clone()),
-                _ => None,
-            },
-            _ => None,
-        })
-    }
-
-    /// Stores a document as the retained message on `desired`. Returns false if it is rejected.
-    async fn publish(&self, document: String) -> Result<bool, ShardError> {
-        let publish = v1::MqttPublish {
-            address: address::join(self.path.segments().iter().map(String::as_str).chain([DESIRED])),
-            entity: self.entity(),
-            payload: document.into(),
-            content_type: "application/json".to_owned(),
-            is_retained: true,
-            envelope: v1::MqttEnvelope { qos: 1, ..v1::MqttEnvelope::default() }.encode_to_vec().into(),
-            creation: Some(v1::MqttCreation {
-                instances_max: DOCUMENTS_KEPT,
-                with_application: true,
-                ..Default::default()
-            }),
-            ..v1::MqttPublish::default()
-        };
-        let operations = vec![broker_operation::Kind::Publish(Box::new(publish))];
-        let written =
-            timeout(TIMEOUT, self.router.client().write_batch(&self.path, operations, |_| ())).await;
-        let result = written.ok().and_then(Result::ok).and_then(|mut results| results.pop());
-        let result = result.ok_or(ShardError::busy("the device's application did not respond"))?;
-        if result.status() != BrokerStatus::Done {
-            tracing::warn!(device = %self.path, reason = result.reason, "failed to publish a device's desired values");
-        }
-        Ok(result.status() == BrokerStatus::Done)
+/// Returns the messages on `reported` after a time, and at least the newest one. Merging a message again changes nothing.
+async fn unread_reports(
+    device: &DeviceTopics<'_>,
+    after: Option<Timestamp>,
+) -> Result<Vec<StoredMessage>, ShardError> {
+    let mut latest = None;
+    let after = match after {
+        Some(after) => after,
+        None => match device.latest(REPORTED).await? {
+            Some(message) => Timestamp(latest.insert(message).0.0 - REREAD_MS),
+            None => return Ok(Vec::new()),
+        },
+    };
+    match (device.after(REPORTED, after).await?, latest) {
+        (messages, _) if !messages.is_empty() => Ok(messages),
+        (_, Some(latest)) => Ok(vec![latest]),
+        _ => Ok(device.latest(REPORTED).await?.into_iter().collect()),
     }
 }

@@ -5,12 +5,15 @@
 
 use crate::{
     clock,
+    request::{RegistryFailure, RequestRouter},
     subtree::{ShardError, ShardHandle},
 };
 use banyan_model::{
-    Operation, Representation, ResourceType, Value, command_values, execute, primitive::Conditions,
+    Operation, Path, Representation, ResourceType, Value, command_values, execute, primitive::Conditions,
     record::Resource, represent,
 };
+use banyan_proto::v1::{self, DeviceEventCause};
+use banyan_registry::history;
 use std::time::Duration;
 
 /// Interval between checks.
@@ -22,10 +25,10 @@ const SILENT_MS: i64 = 24 * 3_600_000;
 const PAGE: usize = 256;
 
 /// Checks for overdue commands until the future is dropped.
-pub(super) async fn run(shard: ShardHandle) {
+pub(super) async fn run(shard: ShardHandle, router: RequestRouter) {
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        if let Err(error) = look(&shard).await {
+        if let Err(error) = look(&shard, &router).await {
             // Another node leads the shard, or this node is not ready to lead yet.
             let error = &error as &dyn std::error::Error;
             tracing::debug!(shard = shard.id().0, error, "cannot read the shard's device commands now");
@@ -33,7 +36,7 @@ pub(super) async fn run(shard: ShardHandle) {
     }
 }
 
-async fn look(shard: &ShardHandle) -> Result<(), ShardError> {
+async fn look(shard: &ShardHandle, router: &RequestRouter) -> Result<(), RegistryFailure> {
     let mut after = None;
     loop {
         let (commands, next) = shard.resources_of(ResourceType::ExecInstance, after.as_deref(), PAGE)?;
@@ -42,6 +45,7 @@ async fn look(shard: &ShardHandle) -> Result<(), ShardError> {
             if let Some(why) = end(&command.representation, clock::now().0) {
                 shard.group().wake().await;
                 finish(shard, &command, why).await?;
+                router.add_events(shard, failure(&path, why).into_iter().collect()).await?;
             }
         }
         after = next;
@@ -67,6 +71,22 @@ fn end(command: &Representation, now: i64) -> Option<(&'static str, &'static str
         }
         _ => None,
     }
+}
+
+/// Returns the event for the history of a command's device.
+fn failure(command: &Path, (code, text): (&str, &str)) -> Option<v1::DeviceEvents> {
+    let [scls, name, objects, command, ..] = command.segments() else { return None };
+    let event = history::event(
+        DeviceEventCause::CommandFailed,
+        &format!("{command}: {code} {text}"),
+        String::new(),
+        clock::now().0,
+    );
+    (scls == "scls" && objects == "mgmtObjs").then(|| v1::DeviceEvents {
+        name: name.clone(),
+        is_managed: true,
+        events: vec![event],
+    })
 }
 
 /// Finishes a command, unless its device updates it concurrently.

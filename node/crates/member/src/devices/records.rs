@@ -1,6 +1,6 @@
 //! The upkeep of the device registry in the shards that this node leads. It wakes a shard only to write to it.
 
-use super::desired;
+use super::{desired, histories};
 use crate::{
     clock,
     request::{RegistryFailure, RequestRouter},
@@ -45,6 +45,8 @@ async fn round(router: &RequestRouter, shard: ShardHandle) {
         refresh_contacts(router, &shard).await,
         adopt(router, &shard).await,
         desired::check(router, &shard).await,
+        histories::store(router, &shard).await,
+        histories::publish(router, &shard).await,
     ];
     for error in results.into_iter().filter_map(Result::err) {
         tracing::debug!(shard = shard.id().0, %error, "failed to maintain the device registry; retrying");
@@ -68,10 +70,11 @@ async fn send_notices(router: &RequestRouter, shard: &ShardHandle) -> Result<(),
 /// Disconnects the devices of silent edges, and stores the contact times of those that stay connected for hours.
 async fn refresh_contacts(router: &RequestRouter, shard: &ShardHandle) -> Result<(), RegistryFailure> {
     let now = Instant::now();
+    let state = router.leader_state(shard);
+    let disconnections = state.lock().presence.expire(now);
+    router.add_events(shard, disconnections).await?;
     let contacts = {
-        let state = router.leader_state(shard);
         let presence = &mut state.lock().presence;
-        presence.expire(now);
         if !presence.is_refresh_due(now) {
             return Ok(());
         }

@@ -1,7 +1,9 @@
 //! The device registry at a shard's leader (docs/decisions/0095).
 //!
-//! `write` executes batches and `query` reads. `presence` is what only the leader knows: which devices are online.
+//! `write` executes batches and `query` reads. Only the leader knows `presence`, which devices are online, and the newest events of
+//! their `histories`.
 
+mod histories;
 mod presence;
 mod query;
 mod subscribers;
@@ -62,6 +64,7 @@ pub(crate) struct LeaderState {
     term: u64,
     slots: Slots,
     pub(crate) presence: Presence,
+    pub(crate) histories: histories::Histories,
     /// True if the shard may have notices that the key group has not received.
     pub(crate) has_notices: bool,
     /// Applications whose desired values must be checked, each with true if it has published new reported values.
@@ -123,6 +126,7 @@ impl RequestRouter {
             term,
             slots,
             presence: Presence::new(Instant::now()),
+            histories: histories::Histories::default(),
             has_notices: true,
             unchecked: HashMap::new(),
             presets_version: 0,
@@ -144,9 +148,11 @@ impl RequestRouter {
         state
     }
 
-    /// Forgets the state of the shards that this node no longer leads.
+    /// Forgets the state of the shards that this node no longer leads, and divides the memory among the others.
     pub(crate) fn keep_leader_states(&self, led: &HashSet<ShardId>) {
-        self.inner.registry.leaders.lock().retain(|shard, _| led.contains(shard));
+        let mut leaders = self.inner.registry.leaders.lock();
+        leaders.retain(|shard, _| led.contains(shard));
+        leaders.values().for_each(|state| state.lock().histories.share_among(led.len()));
     }
 
     /// Returns the number of connected devices in the shards that this node leads, and the number of those shards that

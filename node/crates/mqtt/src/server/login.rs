@@ -2,9 +2,10 @@
 
 use super::{Cluster, Service, link::Link};
 use crate::protocol::{self as mqtt, Authentication, Connect, LoginRefusal, Packet};
-use banyan_edge_core::guard::CredentialWatch;
+use banyan_edge_core::{guard::CredentialWatch, presence::Cause};
 use banyan_model::Entity;
 use banyan_net::{ConnectionSlot, HalfOpen, Peer, Share, TenantId, TenantMemory};
+use banyan_proto::v1::LoginKind;
 use http::HeaderMap;
 use std::{
     sync::Arc,
@@ -79,14 +80,42 @@ pub(super) async fn log_in(
             cluster,
         }),
         Err(refusal) => {
-            // Without a password, the user name may be a token.
-            let user = connect.user.as_deref().filter(|_| connect.password.is_some()).unwrap_or_default();
-            service.metrics.refusals.add(user, &connect.client_id, address, "", refusal.why());
+            report_rejection(service, peer, &connect, &refusal);
             link.wire.reject(&refusal);
             link.end().await;
             None
         }
     }
+}
+
+/// Tells the operator why a login has failed. The client itself learns less, so that it cannot probe for devices.
+fn report_rejection(service: &Service, peer: &Peer, connect: &Connect, refusal: &LoginRefusal) {
+    service.metrics.logins_rejected.inc();
+    let user = connect.user.as_deref().unwrap_or_default();
+    let password = String::from_utf8_lossy(connect.password.as_deref().unwrap_or_default());
+    let cause = match refusal {
+        LoginRefusal::Credentials(_) => service.guard.record_wrong_credentials(peer, user, &password),
+        _ => service.guard.record_failed_login(
+            (LoginKind::User, user),
+            Cause::LoginRejected,
+            refusal.why(),
+            peer.address,
+        ),
+    };
+    let known = match cause {
+        Some(Cause::Blocked) => "; the device is blocked",
+        Some(Cause::WrongSecret) => "; the device has another password",
+        _ => "",
+    };
+    // Without a password, the user name may be a token.
+    let user = if connect.password.is_some() { user } else { "" };
+    service.metrics.refusals.add(
+        user,
+        &connect.client_id,
+        peer.address,
+        "",
+        &format!("{}{known}", refusal.why()),
+    );
 }
 
 /// Reads the first packet, possibly over a WebSocket. Returns `None` if the connection is already closed.

@@ -92,6 +92,7 @@ impl<V: TreeView> Context<'_, V> {
         if before.is_deleted {
             return self.store(Some(&before), before.clone(), None);
         }
+        self.delete_history(name)?;
         let emptied = v1::DeviceRecord {
             name: before.name.clone(),
             protocol: before.protocol.clone(),
@@ -102,7 +103,7 @@ impl<V: TreeView> Context<'_, V> {
         };
         if delete.entity.is_some() && !device::has_credentials(&before) && !before.is_blocked {
             if before.deleted_ms == 0 {
-                self.remove(&before);
+                self.remove(&before)?;
             } else {
                 // Otherwise the next device would inherit the sessions and subscriptions of an earlier one.
                 self.store(Some(&before), emptied, None)?;

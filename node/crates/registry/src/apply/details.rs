@@ -1,8 +1,8 @@
-//! Changes to a record that do not affect the device's access: labels, values, facts and contacts.
+//! Changes that do not affect a device's access: labels, values, facts, contacts and its history.
 
 use super::{Applied, Context, rejection, result};
 use crate::{
-    Protocol, device, presets,
+    Protocol, device, presets, records,
     search::CONTACT_PRECISION_MS,
     values::{self, LABELS_MAX},
 };
@@ -31,9 +31,18 @@ impl<V: TreeView> Context<'_, V> {
 
     pub(super) fn report(&mut self, name: &str, report: v1::DeviceReport) -> Applied<V> {
         let now = self.now();
+        let has_fleet_operations = self.has_fleet_operations;
         self.change_by_device(name, &report.protocol, |record| {
+            let firmware = values::get(&record.facts, "firmware").map(str::to_owned);
             for fact in report.facts.iter().filter(|fact| values::FACTS.contains(&fact.key.as_str())) {
-                values::set(&mut record.facts, values::value(&fact.key, values::printable(&fact.value)));
+                values::set_reported_fact(record, values::value(&fact.key, values::printable(&fact.value)));
+            }
+            if has_fleet_operations {
+                // Other firmware may accept the values that the earlier one has rejected.
+                let is_updated = values::get(&record.facts, "firmware") != firmware.as_deref();
+                record.applied.retain(|applied| {
+                    !report.outdated.contains(&applied.preset) && (applied.fault.is_empty() || !is_updated)
+                });
             }
             if report.is_reset {
                 record.applied.clear();
@@ -53,6 +62,9 @@ impl<V: TreeView> Context<'_, V> {
             }
             if let Some(reported) = &report.reported {
                 record.reported.clone_from(&reported.values);
+                if has_fleet_operations {
+                    record.reported_texts.clone_from(&reported.texts);
+                }
             }
             record.published = report.published.unwrap_or(record.published);
         })
@@ -64,6 +76,17 @@ impl<V: TreeView> Context<'_, V> {
                 record.contact_ms = contact.at_ms;
             }
         })
+    }
+
+    /// Replaces a device's history, unless the device was deleted after the leader had read it.
+    pub(super) fn store_history(&mut self, name: &str, history: &v1::DeviceHistory) -> Applied<V> {
+        let is_meant =
+            |record: v1::DeviceRecord| !record.is_deleted && record.created_ms == history.created_ms;
+        if !self.stored(name)?.is_some_and(is_meant) {
+            return Ok(result(RegistryStatus::NotFound));
+        }
+        self.tree.put(records::history_key(name), records::encode(history));
+        Ok(result(RegistryStatus::Changed))
     }
 
     /// Changes the record of a device that has authenticated. One with a credential from elsewhere gets a record first.
@@ -115,7 +138,7 @@ impl<V: TreeView> Context<'_, V> {
             && record.labels.is_empty()
             && record.overrides.is_empty();
         if is_disposable && self.record_of_scl(name)?.is_none() {
-            self.remove(&record);
+            self.remove(&record)?;
         }
         Ok(())
     }

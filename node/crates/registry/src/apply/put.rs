@@ -23,7 +23,7 @@ impl<V: TreeView> Context<'_, V> {
         });
         let created_scl = put.created_scl;
         let is_new = existing.is_none() || created_scl;
-        let mut notice = match update(&mut after, put, is_new) {
+        let mut notice = match update(&mut after, put, is_new, self.has_fleet_operations) {
             Ok(notice) => notice,
             Err(why) => return Ok(rejection(why)),
         };
@@ -70,25 +70,68 @@ fn update(
     record: &mut v1::DeviceRecord,
     put: v1::PutDevice,
     is_new: bool,
+    has_fleet_operations: bool,
 ) -> Result<v1::DeviceNotice, String> {
     let mode = put.mode();
+    let removed_logins: Vec<LoginKind> = put.removed_logins().collect();
     let protocol = protocol(record, &put.protocol, mode)?;
     protocol.name().clone_into(&mut record.protocol);
     for label in put.labels {
         values::set(&mut record.labels, values::label(label)?);
     }
     super::details::check_labels(record)?;
-    for fact in put.facts {
-        if values::FACTS.contains(&fact.key.as_str()) && values::get(&record.facts, &fact.key).is_none() {
-            values::set(&mut record.facts, values::value(fact.key, values::printable(&fact.value)));
-        }
+    for fact in put.facts.into_iter().filter(|fact| values::FACTS.contains(&fact.key.as_str())) {
+        import_fact(record, values::value(fact.key, values::printable(&fact.value)), has_fleet_operations);
     }
     let mut notice = v1::DeviceNotice::default();
     if let Some(secret) = sealed(put.secret)? {
+        let was_blocked = record.is_blocked;
+        if has_fleet_operations && mode == PutMode::ImportRotating && !is_in_use(record, &secret) {
+            // The file's secret is wanted even if an earlier import had it, and a rotation has replaced it since.
+            record.imported.clear();
+        }
         notice = add_secret(record, secret, mode, is_new)?;
+        if put.keeps_block && was_blocked {
+            (record.is_blocked, notice.accepts) = (true, false);
+        }
     }
     notice.closes |= set_logins(record, put.logins.unwrap_or_default(), mode)?;
+    notice.closes |= remove_logins(record, &removed_logins)?;
     Ok(notice)
+}
+
+/// Sets a fact, unless the device has reported it.
+fn import_fact(record: &mut v1::DeviceRecord, fact: v1::DeviceValue, has_fleet_operations: bool) {
+    let bit = values::fact_bit(&fact.key);
+    // Release 0.4.0 did not record which facts were imported.
+    let is_unseen = record.contact_ms == 0 && record.reported.is_empty();
+    let is_replaceable = has_fleet_operations && (is_unseen || record.imported_facts & bit != 0);
+    if values::get(&record.facts, &fact.key).is_none_or(|known| is_replaceable && known != fact.value) {
+        record.imported_facts |= if has_fleet_operations { bit } else { 0 };
+        values::set(&mut record.facts, fact);
+    }
+}
+
+fn is_in_use(record: &v1::DeviceRecord, secret: &v1::SealedSecret) -> bool {
+    is(record.current.as_ref(), &secret.digest) || is(record.next.as_ref(), &secret.digest)
+}
+
+/// Removes a certificate or a token. Returns true if the device had one.
+fn remove_logins(record: &mut v1::DeviceRecord, kinds: &[LoginKind]) -> Result<bool, String> {
+    let Some(logins) = &mut record.logins else { return Ok(false) };
+    let before = logins.clone();
+    for (kind, login) in
+        [(LoginKind::Certificate, &mut logins.certificate), (LoginKind::Token, &mut logins.token)]
+    {
+        if kinds.contains(&kind) {
+            login.clear();
+        }
+    }
+    let has_changed = *logins != before;
+    if has_changed && !device::has_credentials(record) {
+        return Err("the device would have no credential left; give it another one, or block it".to_owned());
+    }
+    Ok(has_changed)
 }
 
 fn protocol(record: &v1::DeviceRecord, wanted: &str, mode: PutMode) -> Result<Protocol, String> {
@@ -118,10 +161,7 @@ fn add_secret(
 ) -> Result<v1::DeviceNotice, String> {
     let mut notice = v1::DeviceNotice::default();
     let is_import = mode != PutMode::Add;
-    if is(record.current.as_ref(), &secret.digest)
-        || is(record.next.as_ref(), &secret.digest)
-        || is_import && record.imported == secret.digest
-    {
+    if is_in_use(record, &secret) || is_import && record.imported == secret.digest {
         return Ok(notice);
     }
     let protocol = Protocol::stored(&record.protocol);

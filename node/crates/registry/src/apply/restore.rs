@@ -38,6 +38,10 @@ fn merge(record: &mut DeviceRecord, added: DeviceRecord) -> &'static str {
     record.is_blocked |= added.is_blocked;
     record.contact_ms = record.contact_ms.max(added.contact_ms);
     (record.published, record.applied) = (added.published, added.applied);
+    record.reported_texts.retain(|key| values::get(&added.reported, key).is_none());
+    record.reported_texts.extend(added.reported_texts);
+    added.facts.iter().for_each(|fact| record.imported_facts &= !values::fact_bit(&fact.key));
+    record.imported_facts |= added.imported_facts;
     for (all, newer) in [
         (&mut record.labels, added.labels),
         (&mut record.facts, added.facts),

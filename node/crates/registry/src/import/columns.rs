@@ -36,6 +36,9 @@ const HEADINGS: [(&str, &[&str]); 15] = [
     ("serial", &["serial", "serialnumber", "serialno", "sn"]),
 ];
 
+/// The columns of `banyan ctl device list -o csv` that an import cannot set.
+const EXPORTED_STATE: [&str; 2] = ["state", "last_contact"];
+
 /// What a column holds.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Column {
@@ -96,11 +99,13 @@ pub(super) fn all(headings: &[&str], options: &[DeviceValue]) -> Result<Vec<Colu
     {
         return Err(format!("--column {}: the file has no such column", option.key));
     }
+    let is_export = EXPORTED_STATE.iter().all(|heading| headings.contains(heading));
     let mut columns = Vec::with_capacity(headings.len());
     for (heading, known) in headings.iter().zip(known(headings, options)?) {
         let column = match known {
             Some(column) => column,
             None if heading.is_empty() => Column::Blank,
+            None if is_export && EXPORTED_STATE.contains(heading) => Column::Ignored,
             None if looks_secret(heading) => {
                 return Err(format!(
                     "the column {heading:?} may hold secrets, which must not become labels; pass --column \
@@ -131,10 +136,24 @@ fn label_key(heading: &str) -> String {
 
 fn looks_secret(heading: &str) -> bool {
     let whole = plain(heading);
-    let is_secret_word = |word: &str| matches!(word, "key" | "pin" | "puk" | "pw" | "ki" | "opc" | "pass");
-    ["passw", "passphrase", "kennwort", "secret", "token", "pwd", "psk", "credential"]
-        .iter()
-        .any(|part| whole.contains(part))
+    let is_secret_word = |word: &str| {
+        matches!(word, "key" | "pin" | "puk" | "pw" | "ki" | "opc" | "pass" | "wpa" | "wep" | "senha")
+    };
+    [
+        "passw",
+        "passphrase",
+        "kennwort",
+        "motdepasse",
+        "contrase",
+        "wachtwoord",
+        "secret",
+        "token",
+        "pwd",
+        "psk",
+        "credential",
+    ]
+    .iter()
+    .any(|part| whole.contains(part))
         || whole.ends_with("key")
         || heading.to_lowercase().split(|character: char| !character.is_alphabetic()).any(is_secret_word)
 }

@@ -6,11 +6,20 @@ use super::{
 };
 use crate::{Protocol, secrets, values};
 use csv::{Reader, ReaderBuilder, StringRecord};
-use std::cmp::Reverse;
+use std::{borrow::Cow, cmp::Reverse};
 
 const SEPARATORS: [(u8, &str); 4] = [(b',', "commas"), (b';', "semicolons"), (b'\t', "tabs"), (b'|', "bars")];
 /// Number of lines among which the heading is searched.
 const TITLE_LINES_MAX: usize = 30;
+/// Maximum number of lines of one record.
+const RECORD_LINES_MAX: usize = 50;
+/// What spreadsheets write instead of a value that they have mistaken for a formula, in English, German and French.
+const FORMULA_ERRORS: [&str; 14] = [
+    "#NAME?", "#VALUE!", "#REF!", "#DIV/0!", "#N/A", "#NUM!", "#NULL!", "#ERROR!", "#WERT!", "#BEZUG!",
+    "#NV", "#NOM?", "#VALEUR!", "Err:509",
+];
+/// The first cell of a line that adds up the others.
+const TOTALS: [&str; 8] = ["total", "grand total", "sum", "count", "summe", "gesamt", "anzahl", "totaal"];
 
 struct Heading {
     /// Index of the heading among the lines.
@@ -41,14 +50,25 @@ pub(super) fn read(text: &str, options: &Options, file: &mut DeviceFile) -> Resu
     file.notes.push(describe(&heading, &headings, &columns));
     // Spaces around the separators of the heading are layout. Otherwise they could be part of a password.
     let is_padded = heading.cells.iter().any(|cell| cell.trim() != cell);
-    for (index, text) in text.lines().enumerate().skip(heading.line + 1) {
-        let line = index as u64 + 1;
+    let separator = heading.separator.0;
+    let is_blank = |cells: &StringRecord| cells.iter().all(|cell| cell.trim().is_empty());
+    let lines: Vec<&str> = text.lines().collect();
+    let end = lines.iter().rposition(|text| !is_blank(&cells(text, separator))).map_or(0, |last| last + 1);
+    let mut next = heading.line + 1;
+    while next < end {
+        let line = next as u64 + 1;
+        let (text, count) = record(&lines[next..end], separator, &columns);
+        next += count;
         let mut device = NewDevice { line, protocol, ..NewDevice::default() };
-        let cells = cells(text, heading.separator.0);
-        if cells.iter().all(|cell| cell.trim().is_empty()) {
+        let cells = cells(&text, separator);
+        if is_blank(&cells) {
             continue;
         }
-        if let Err(reason) = check_shape(text, &cells, &columns) {
+        if next == end && !file.devices.is_empty() && is_total(&cells, &columns) {
+            file.notes.push(format!("skipped line {line}, which is a total"));
+            continue;
+        }
+        if let Err(reason) = check_shape(&text, &cells, &columns) {
             file.rejected.push(RejectedLine { line, name: String::new(), reason });
             continue;
         }
@@ -61,7 +81,49 @@ pub(super) fn read(text: &str, options: &Options, file: &mut DeviceFile) -> Resu
     Ok(())
 }
 
-/// Splits one line. No value can contain a line break, so a stray quote damages only its own line.
+/// Returns the record that starts in the first of these lines, and the number of its lines. Only a label or an ignored cell can
+/// contain a line break, and only in a record that is correct in every other way, so a stray quote damages only its own line.
+fn record<'a>(lines: &[&'a str], separator: u8, columns: &[Column]) -> (Cow<'a, str>, usize) {
+    let single = (Cow::Borrowed(lines[0]), 1);
+    if !has_open_quote(lines[0], &cells(lines[0], separator)) {
+        return single;
+    }
+    let mut quotes = 0;
+    let last = lines.iter().take(RECORD_LINES_MAX).position(|line| {
+        quotes += line.matches('"').count();
+        quotes % 2 == 0
+    });
+    let Some(count) = last.map(|last| last + 1) else { return single };
+    let text = lines[..count].join("\n");
+    let cells = cells(&text, separator);
+    let is_note = |(cell, column): (&str, &Column)| {
+        let is_quoted = || text.contains(&format!("\"{}\"", cell.replace('"', "\"\"")));
+        !cell.contains('\n') || matches!(column, Column::Label(_) | Column::Ignored) && is_quoted()
+    };
+    let is_whole = cells.as_slice().matches('\n').count() == count - 1
+        && check_shape(&text, &cells, columns).is_ok()
+        && cells.iter().zip(columns).all(is_note);
+    if is_whole { (Cow::Owned(text), count) } else { single }
+}
+
+/// Returns true for a line that starts with a word such as `Total`, and has only numbers in its other fields.
+fn is_total(cells: &StringRecord, columns: &[Column]) -> bool {
+    let mut filled = cells.iter().zip(columns).filter(|(cell, _)| !cell.trim().is_empty());
+    let is_word =
+        |(cell, _): (&str, _)| TOTALS.contains(&cell.trim().trim_end_matches(':').to_lowercase().as_str());
+    let is_count = |(cell, column): (&str, &Column)| {
+        matches!(column, Column::Label(_) | Column::Ignored) || cell.trim().parse::<u32>().is_ok()
+    };
+    filled.next().is_some_and(is_word) && filled.all(is_count)
+}
+
+/// Returns true if a quoted cell does not end. A quote within an unquoted cell is text, and stays in that cell.
+fn has_open_quote(text: &str, cells: &StringRecord) -> bool {
+    let quotes = text.matches('"').count();
+    quotes % 2 == 1 && cells.as_slice().matches('"').count() != quotes
+}
+
+/// Splits one record.
 fn cells(line: &str, separator: u8) -> StringRecord {
     if !line.contains('"') {
         return line.split(char::from(separator)).collect();
@@ -118,11 +180,8 @@ fn check_shape(text: &str, cells: &StringRecord, columns: &[Column]) -> Result<(
     let used = columns.iter().rposition(|column| *column != Column::Blank).map_or(0, |last| last + 1);
     let has_heading = |at: usize| columns.get(at).is_some_and(|column| *column != Column::Blank);
     let is_stray = |(at, cell): (usize, &str)| !has_heading(at) && !cell.trim().is_empty();
-    // A quote within an unquoted cell is text, and stays in that cell.
-    let has_open_quote = text.matches('"').count() % 2 == 1
-        && cells.iter().map(|cell| cell.matches('"').count()).sum::<usize>() != text.matches('"').count();
-    if has_open_quote {
-        Err("a quote is not closed; a value cannot span several lines".to_owned())
+    if has_open_quote(text, cells) {
+        Err("a quote is not closed; only a label can span several lines".to_owned())
     } else if cells.len() < used || cells.iter().enumerate().any(is_stray) {
         Err(format!(
             "the line has {} values and the heading has {used}; put a value that contains the separator in quotes",
@@ -152,8 +211,14 @@ fn fill(
     for (column, cell) in cells() {
         let text =
             if matches!(column, Column::Field("password" | "salt")) { cell.trim() } else { plain_text(cell) };
+        let what = if let Column::Field(field) = column { field } else { "a label" };
+        if FORMULA_ERRORS.contains(&text) && matches!(column, Column::Field(_)) {
+            return Err(format!(
+                "a spreadsheet has replaced the value of {what} with a formula error; open the original file with that \
+                 column as text, and save it again"
+            ));
+        }
         if is_rounded(text) {
-            let what = if let Column::Field(field) = column { field } else { "a label" };
             return Err(format!(
                 "a spreadsheet has rounded the value of {what} to scientific notation; open the original file with \
                  that column as text, and save it again"
@@ -175,7 +240,9 @@ fn fill(
             Column::Field("key_hex") => key_hex = text,
             Column::Field("token") => device.logins.token = secrets::new_token_login(text)?,
             Column::Field(fact) => values::set(&mut device.facts, values::value(*fact, text)),
-            Column::Label(key) => values::set(&mut device.labels, values::label(values::value(key, text))?),
+            Column::Label(key) => {
+                values::set(&mut device.labels, values::label(values::value(key, text.replace('\n', " ")))?)
+            }
             Column::Ignored | Column::Blank => {}
         }
     }

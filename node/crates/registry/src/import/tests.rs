@@ -90,6 +90,7 @@ fn a_faulty_line_is_rejected_with_its_number_and_without_its_secret() {
         ("hunter2", "has 1 values"),
         ("a,hunter2,hunter2,hunter2", "has 4 values"),
         ("a,\"hunter2,", "quote is not closed"),
+        ("a,#NAME?,", "formula error"),
     ];
     for (line, cause) in cases {
         let file = file(format!("name,password,key_hex\nfirst,x,\n{line}\nlast,x,\n"));
@@ -97,6 +98,41 @@ fn a_faulty_line_is_rejected_with_its_number_and_without_its_secret() {
         assert!(rejected.line == 3 && rejected.reason.contains(cause), "{line}: {rejected:?}");
         assert!(!format!("{rejected:?}").contains("hunter2"), "{rejected:?}");
         assert_eq!(file.devices.len(), 2, "{line}");
+    }
+}
+
+#[test]
+fn a_total_in_the_last_line_is_skipped_with_a_note() {
+    let file = file("name,password,count\na,x,1\nTotal,,1\n\n");
+    assert_eq!((file.devices.len(), file.rejected.len()), (1, 0));
+    assert_eq!(file.notes.last().unwrap(), "skipped line 3, which is a total");
+    assert_eq!(devices("name,password\na,x\ntotal,secret\n").len(), 2);
+}
+
+#[test]
+fn a_quoted_note_with_line_breaks_is_one_record() {
+    let all = devices("name,password,note\na,x,\"cellar\nb,y,left\ndoor\"\nc,z,\n");
+    assert_eq!(all.iter().map(|device| device.name.as_str()).collect::<Vec<_>>(), ["a", "c"]);
+    assert_eq!(all[0].labels, [values::value("note", "cellar b,y,left door")]);
+}
+
+#[test]
+fn an_exported_list_is_imported() {
+    let labels = vec![values::value("region", "north")];
+    let record =
+        v1::DeviceRecord { name: "a".to_owned(), protocol: "tr069".to_owned(), labels, ..Default::default() };
+    let view = v1::DeviceView { record: Some(record.clone()), contact_ms: 1, ..Default::default() };
+    let [device] = devices(crate::show::csv(&[view])).try_into().unwrap();
+    assert_eq!(
+        (device.name, device.protocol, device.labels),
+        (record.name, Some(Protocol::Tr069), record.labels)
+    );
+}
+
+#[test]
+fn headings_of_secrets_in_other_words_do_not_become_labels() {
+    for heading in ["Mot de passe", "WPA2", "Contraseña"] {
+        assert!(error(format!("name,{heading}\na,x\n")).contains("must not become labels"), "{heading}");
     }
 }
 

@@ -8,6 +8,16 @@ fn registry_records_are_written_byte_for_byte() {
     message("registry.device", &device());
     message("registry.login", &v1::LoginPointer { device: "box-7".to_owned(), at_ms: AT.0 });
     message("registry.notice", &notice());
+    let event = v1::DeviceEvent {
+        cause: v1::DeviceEventCause::WrongSecret.into(),
+        detail: "detail".to_owned(),
+        source: "192.0.2.1".to_owned(),
+        edge: "edge-0".to_owned(),
+        first_ms: AT.0 - 1,
+        last_ms: AT.0,
+        count: 2,
+    };
+    message("registry.history", &v1::DeviceHistory { created_ms: AT.0 - 2, events: vec![event] });
     message(
         "registry.secret",
         &v1::DeviceSecret { password: "text".to_owned(), key: DIGEST, hash: String::new() },
@@ -78,6 +88,8 @@ fn device() -> v1::DeviceRecord {
         created_ms: AT.0 - 2,
         deleted_ms: 0,
         contact_ms: AT.0 - 3,
+        imported_facts: 0,
+        reported_texts: Vec::new(),
     }
 }
 

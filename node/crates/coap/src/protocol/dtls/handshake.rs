@@ -138,7 +138,7 @@ impl<'a> Handshake<'a> {
             }
             if let Err(why) = result {
                 self.report_key();
-                self.report(&[], &why);
+                self.report(&[], HandshakeFailure::Other(&why));
                 return Err(why);
             }
             if start.elapsed() > TIMEOUT_WHEN_FULL && self.listener.handshakes.lock().len() >= HANDSHAKES_MAX
@@ -220,7 +220,7 @@ impl<'a> Handshake<'a> {
                 }
             }
         };
-        self.report(&common_name(&chain), &why);
+        self.report(&common_name(&chain), HandshakeFailure::Other(&why));
         if let Some(record) = self.stream.get_ref().output.first().and_then(|flight| records(flight).next()) {
             self.listener.socket.send_or_drop(&access_denied(record), self.path);
         }
@@ -253,17 +253,27 @@ impl<'a> Handshake<'a> {
 
     fn report_key(&mut self) {
         let Some((identity, owner)) = self.claim.clone() else { return };
-        let why = match owner {
-            Some(owner) => format!("wrong key; the expected key has {} bytes", owner.key.len()),
-            None => "unknown identity".to_owned(),
+        let failure = match owner {
+            Some(owner) => HandshakeFailure::WrongKey { expected_bytes: owner.key.len() },
+            None => HandshakeFailure::Other("unknown identity"),
         };
-        self.report(&identity, &why);
+        self.report(&identity, failure);
     }
 
     /// Reports to the operator, once, why the peer is rejected.
-    fn report(&mut self, identity: &[u8], why: &str) {
+    fn report(&mut self, identity: &[u8], failure: HandshakeFailure<'_>) {
         if !std::mem::replace(&mut self.is_reported, true) {
-            self.listener.keys.refused(identity, self.path.peer, why);
+            self.listener.keys.refused(identity, self.path.peer, &failure.to_string());
+            (self.listener.options.on_failure)(identity, self.path.peer, failure);
         }
     }
+}
+
+/// The reason for rejecting a peer.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+pub(crate) enum HandshakeFailure<'a> {
+    #[error("wrong key; the expected key has {expected_bytes} bytes")]
+    WrongKey { expected_bytes: usize },
+    #[error("{0}")]
+    Other(&'a str),
 }

@@ -10,14 +10,15 @@ use serde_json::{Map, Value as Json, json};
 type Parameter = (&'static str, &'static str, &'static str);
 
 const LIMIT: Parameter = ("limit", "integer", "Page size, from 1 to 1,000. The default is 100.");
+const WHERE: Parameter =
+    ("where", "list", "A condition that a device must meet: KEY=VALUE, KEY!=VALUE or KEY=PREFIX*.");
+const PREVIEW: Parameter =
+    ("dry-run", "boolean", "Returns the number of matching devices, and changes nothing.");
+const FORCE: Parameter = ("force", "boolean", "Accepts a selector that looks mistyped.");
 
 const SEARCH_PARAMETERS: [Parameter; 5] = [
-    ("where", "list", "A condition that a device must meet: KEY=VALUE, KEY!=VALUE or KEY=PREFIX*."),
-    (
-        "inactive",
-        "string",
-        "Selects offline devices that were last seen at least this long ago, such as 24h.",
-    ),
+    WHERE,
+    ("inactive", "string", "Selects devices that were last seen at least this long ago, such as 24h."),
     ("count-by", "list", "Returns the number of devices for each value of this key, instead of the devices."),
     ("after", "string", "The cursor in next of the previous page."),
     LIMIT,
@@ -102,8 +103,14 @@ impl Operation {
 /// Stands for a request body that is a device file instead of JSON.
 const FILE: &str = "file";
 
-fn operations() -> [Operation; 15] {
+fn operations() -> [Operation; 19] {
     let new = Operation::new;
+    let by_selector = |path, id, summary| Operation {
+        parameters: &[WHERE, PREVIEW, FORCE],
+        response: "WideChange",
+        other_status: Some(("422", "The change was rejected for some devices, and applied to the others.")),
+        ..new("post", path, id, summary)
+    };
     let (device, preset) = ("/devices/{device}", "/presets/{preset}");
     [
         Operation {
@@ -118,11 +125,17 @@ fn operations() -> [Operation; 15] {
             other_status: Some(("422", "Some lines were rejected. The other lines were imported.")),
             ..new("post", "/devices", "importDevices", "Import a CSV file or the credentials file of an edge")
         },
+        by_selector("/devices/block", "blockDevices", "Block all devices that match"),
+        by_selector("/devices/unblock", "unblockDevices", "Unblock all devices that match"),
+        Operation {
+            request: "ValueEdits",
+            ..by_selector("/devices/labels", "labelDevices", "Set or remove labels of all devices that match")
+        },
         Operation { response: "DeviceDetails", ..new("get", device, "readDevice", "Read a device") },
         Operation {
             request: "NewDevice",
             other_status: Some(("201", "The device was added.")),
-            ..new("put", device, "addDevice", "Add a device, or give it a new secret")
+            ..new("put", device, "addDevice", "Add a device, or change the given parts of it")
         },
         new("delete", device, "deleteDevice", "Delete a device with its credentials and its data"),
         new("post", "/devices/{device}/block", "blockDevice", "Reject all credentials of a device"),
@@ -142,9 +155,15 @@ fn operations() -> [Operation; 15] {
         Operation { response: "PresetList", ..new("get", "/presets", "listPresets", "List all presets") },
         Operation { response: "PresetStatus", ..new("get", preset, "readPreset", "Read a preset's status") },
         Operation {
+            parameters: &[PREVIEW, FORCE],
             request: "NewPreset",
             other_status: Some(("201", "The preset was created.")),
             ..new("put", preset, "putPreset", "Create or replace a preset")
+        },
+        Operation {
+            parameters: &[PREVIEW, FORCE],
+            request: "PresetEdit",
+            ..new("post", preset, "editPreset", "Change some parts of a preset")
         },
         new("delete", preset, "deletePreset", "Delete a preset"),
         Operation {
@@ -190,7 +209,7 @@ pub(super) fn schemas() -> Vec<(&'static str, Json)> {
         .collect()
 }
 
-fn device_schemas() -> [(&'static str, Json); 3] {
+fn device_schemas() -> [(&'static str, Json); 4] {
     let summary = json!({
         "name": text(),
         "protocol": protocol(),
@@ -210,6 +229,16 @@ fn device_schemas() -> [(&'static str, Json); 3] {
         "fault": text(),
         "since": nullable(time()),
     });
+    let event = json!({
+        "event": described(text(), "The kind of event, such as connected or login-rejected."),
+        "cause": text(),
+        "remedy": described(text(), "Empty if nothing needs to be done."),
+        "count": number(),
+        "first": time(),
+        "last": time(),
+        "source": described(text(), "The client's IP address at the last occurrence; empty if no client has caused the event."),
+        "edge": text(),
+    });
     let details = json!({
         "address": described(text(), "The device's scl or application."),
         "added": time(),
@@ -222,6 +251,8 @@ fn device_schemas() -> [(&'static str, Json); 3] {
         }), &[]),
         "desired": list(object(desired, &[])),
         "reported": described(texts_by_key(), "Absent for a managed device."),
+        "history": described(list(reference("DeviceEvent")), "The newest event first. Repeats are merged."),
+        "problems": described(list(reference("DeviceEvent")), "The events that need attention."),
     });
     let page = json!({
         "devices": described(list(reference("DeviceSummary")), "Absent with count-by."),
@@ -230,19 +261,20 @@ fn device_schemas() -> [(&'static str, Json); 3] {
         "incomplete": described(flag(), "True if a shard's leader is new, so that online devices may appear offline."),
     });
     [
-        ("DeviceDetails", object(joined(&summary, details), &["reported"])),
+        ("DeviceDetails", object(joined(&summary, details), &["reported", "history", "problems"])),
+        ("DeviceEvent", object(event, &[])),
         ("DeviceSummary", object(summary, &[])),
         ("DevicePage", object(page, &["devices", "next", "counts"])),
     ]
 }
 
-fn change_schemas() -> [(&'static str, Json); 5] {
+fn change_schemas() -> [(&'static str, Json); 6] {
     let secret = json!({"password": text(), "key_hex": described(text(), "The pre-shared key for DTLS.")});
     let device = json!({
         "protocol": described(protocol(), "Required for a new device."),
         "user": described(text(), "The user name or PSK identity. The default is the device's name."),
-        "certificate": described(text(), "The commonName of the device's certificate."),
-        "token": described(text(), "A bearer token of at least 16 characters."),
+        "certificate": described(text(), "The commonName of the device's certificate. An empty string removes it."),
+        "token": described(text(), "A bearer token of at least 16 characters. An empty string removes it."),
         "labels": texts_by_key(),
     });
     let rotation = json!({"now": described(flag(), "Revokes the old secret immediately.")});
@@ -251,6 +283,17 @@ fn change_schemas() -> [(&'static str, Json); 5] {
         "changed": flag(),
         "blocked": flag(),
         "password": described(text(), "The generated secret, if the request had no credential. It is returned only once."),
+    });
+    let preview = json!({
+        "matches": described(number(), "The number of matching devices."),
+        "examples": described(list(text()), "With dry-run, up to five of them."),
+        "warnings": described(list(text()), "With dry-run, the conditions that leave out no device."),
+    });
+    let wide = json!({
+        "changed": number(),
+        "unchanged": number(),
+        "rejected": number(),
+        "rejections": described(list(object(json!({"name": text(), "reason": text()}), &[])), "Up to 100 of the rejected devices."),
     });
     let import = json!({
         "added": number(),
@@ -265,12 +308,22 @@ fn change_schemas() -> [(&'static str, Json); 5] {
         ("NewDevice", request(joined(&secret, device))),
         ("SecretRotation", request(joined(&secret, rotation))),
         ("ValueEdits", described(edits, "Each member sets a key, and null removes it.")),
-        ("RegistryChange", object(change, &["blocked", "password"])),
+        (
+            "RegistryChange",
+            object(joined(&preview, change), &["blocked", "password", "matches", "examples", "warnings"]),
+        ),
+        (
+            "WideChange",
+            object(
+                joined(&preview, wide),
+                &["examples", "warnings", "changed", "unchanged", "rejected", "rejections"],
+            ),
+        ),
         ("DeviceImport", object(import, &[])),
     ]
 }
 
-fn preset_schemas() -> [(&'static str, Json); 4] {
+fn preset_schemas() -> [(&'static str, Json); 5] {
     let selection = json!({
         "where": described(list(text()), "The conditions that a device must meet. The default is all devices."),
         "percent": described(number(), "The share of the matching devices that get the values. The default is 100."),
@@ -292,6 +345,10 @@ fn preset_schemas() -> [(&'static str, Json); 4] {
     });
     [
         ("NewPreset", new),
+        (
+            "PresetEdit",
+            request(json!({"where": list(text()), "percent": number(), "values": reference("ValueEdits")})),
+        ),
         ("PresetStatus", object(joined(&preset, status), &[])),
         ("Preset", object(preset, &[])),
         ("PresetList", object(json!({"presets": list(reference("Preset"))}), &[])),

@@ -1,4 +1,4 @@
-/** What the registry knows about one device: its state, labels, values and history. */
+/** What the registry knows about one device: its state, labels, values and changes. */
 import type { Refused } from "../api";
 import type { View } from "../app";
 import { useChange } from "../asking";
@@ -10,7 +10,7 @@ import { type AuditPage, type DesiredValues, type DeviceRecord, type DeviceState
 import { to } from "../route";
 
 /** Maximum number of audit records listed, newest first. */
-const HISTORY_ROWS = 20;
+const CHANGES_LISTED = 20;
 
 export const STATES: DeviceState[] = ["online", "offline", "never-seen", "blocked"];
 
@@ -178,17 +178,17 @@ export function DesiredState({ of: { desired } }: { of: DeviceRecord }) {
   );
 }
 
-export function History({ of: { name, state }, scl }: { of: DeviceRecord; scl: View["scl"] }) {
-  const query = new URLSearchParams({ device: name, limit: `${HISTORY_ROWS}` });
+export function Changes({ of: { name, state }, scl }: { of: DeviceRecord; scl: View["scl"] }) {
+  const query = new URLSearchParams({ device: name, limit: `${CHANGES_LISTED}` });
   // Blocking and unblocking change the key, so that their audit records appear immediately.
   const { data, error } = useScan(signal => get<AuditPage>(scl, `audit?${query}`, signal), `${query} ${state === "blocked"}`);
   return (
     <>
-      <h2>History</h2>
+      <h2>Changes</h2>
       <Trouble error={error} stale={!!data} />
       {data && (
         <Table
-          label="History"
+          label="Changes"
           id={record => data.records.indexOf(record)}
           rows={data.records}
           none="The audit log has no changes to this device."

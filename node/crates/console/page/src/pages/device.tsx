@@ -11,7 +11,8 @@ import type { DeviceRecord } from "../registry";
 import { type Resource, children } from "../resource";
 import { to } from "../route";
 import { useEdges } from "../traffic";
-import { BlockButton, DesiredState, History, RecordRows, Rows, Values, facts, useRecord } from "./device-record";
+import { History, Problems } from "./device-history";
+import { BlockButton, Changes, DesiredState, RecordRows, Rows, Values, facts, useRecord } from "./device-record";
 import { DeviceResources } from "./device-resources";
 
 /** Maximum number of executions listed, newest first. */
@@ -56,6 +57,7 @@ export function Device({ scl, session, route: { path } }: View) {
       <As scl={scl} />
       <Trouble error={error ?? recordError} stale />
       {as !== scl.base && <p class="notice">State, labels, desired state and history are hidden, because only {scl.base} may read the device registry.</p>}
+      {record && <Problems of={record} />}
       {isApplication ? (
         <>
           {record === null && as === scl.base && <p class="notice">This application has no record in the device registry.</p>}
@@ -78,7 +80,8 @@ export function Device({ scl, session, route: { path } }: View) {
       {record && (
         <>
           <DesiredState of={record} />
-          <History of={record} scl={scl} />
+          <History of={record} />
+          <Changes of={record} scl={scl} />
         </>
       )}
     </>

@@ -29,12 +29,7 @@ pub(super) fn record(
     let mut failures = strangers.list();
     failures.retain(|failure| failure.oui == NO_OUI);
     strangers.remove(&id(scl), nowhere);
-    let why = match response {
-        Ok(status) if status.is_success() => return false,
-        Ok(StatusCode::UNAUTHORIZED) => "the device rejected the credentials".to_owned(),
-        Ok(status) => format!("the device responded with status {status}"),
-        Err(error) => with_causes(error),
-    };
+    let Some(why) = reason(response) else { return false };
     let index = failures.iter().position(|failure| failure.serial_number == scl);
     let previous = index.map(|index| failures.swap_remove(index));
     if failures.len() >= FAILURES_MAX
@@ -44,6 +39,16 @@ pub(super) fn record(
     }
     strangers.add(&id(scl), "", nowhere, &why);
     previous.is_none_or(|previous| previous.why != why)
+}
+
+/// Returns why a connection request has failed; `None` if it has succeeded.
+pub(super) fn reason(response: &Result<StatusCode, WakeError>) -> Option<String> {
+    match response {
+        Ok(status) if status.is_success() => None,
+        Ok(StatusCode::UNAUTHORIZED) => Some("the device rejected the credentials".to_owned()),
+        Ok(status) => Some(format!("the device responded with status {status}")),
+        Err(error) => Some(with_causes(error)),
+    }
 }
 
 #[cfg(test)]

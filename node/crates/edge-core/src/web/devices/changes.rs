@@ -1,10 +1,12 @@
-//! Requests that change devices and presets.
+//! Requests that import devices, or change one device.
 
 use super::{DevicesApi, Failure, Outcome, bad, json, query::Query};
+use banyan_client::internal::can_keep_block;
 use banyan_model::internal::Reason;
-use banyan_proto::v1::{self, DeviceValue, PutMode, RegistryStatus};
+use banyan_proto::v1::{self, DeviceValue, LoginKind, PutMode, RegistryStatus};
 use banyan_registry::{
     apply::is_change,
+    device::has_credentials,
     import::{self, NewDevice, Options},
     secrets, values,
 };
@@ -19,8 +21,9 @@ struct Device {
     user: String,
     password: String,
     key_hex: String,
-    certificate: String,
-    token: String,
+    /// An empty text removes the certificate, and likewise the token.
+    certificate: Option<String>,
+    token: Option<String>,
     labels: BTreeMap<String, String>,
 }
 
@@ -30,15 +33,6 @@ struct Rotation {
     password: String,
     key_hex: String,
     now: bool,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-struct Preset {
-    #[serde(rename = "where")]
-    conditions: Vec<String>,
-    percent: Option<u32>,
-    values: BTreeMap<String, Box<RawValue>>,
 }
 
 impl DevicesApi {
@@ -68,15 +62,33 @@ impl DevicesApi {
         let Device { protocol, user, password, key_hex, certificate, token, labels } = parse(body)?;
         let mut device = NewDevice::named(name);
         device.protocol = protocol.map(|name| name.parse().map_err(bad)).transpose()?;
-        if device.protocol.is_none() && self.registry.device(name).await?.is_none() {
+        let existing = self.registry.device(name).await?.and_then(|view| view.record);
+        if device.protocol.is_none() && existing.is_none() {
             return Err(bad("protocol: missing; a new device needs one, such as \"mqtt\""));
         }
-        device.logins =
-            v1::DeviceLogins { user, certificate, token: secrets::new_token_login(&token).map_err(bad)? };
+        let known = existing.as_ref().and_then(|record| record.logins.clone()).unwrap_or_default();
+        for (kind, given, known) in [
+            (LoginKind::Certificate, &certificate, known.certificate),
+            (LoginKind::Token, &token, known.token),
+        ] {
+            device.removed_logins.extend((given.as_deref() == Some("") && !known.is_empty()).then_some(kind));
+        }
+        let token = secrets::new_token_login(&token.unwrap_or_default()).map_err(bad)?;
+        device.logins = v1::DeviceLogins { user, certificate: certificate.unwrap_or_default(), token };
         device.secret = secrets::parse(&password, &key_hex).map_err(bad)?;
         device.labels = labels.into_iter().map(|(key, value)| values::value(key, value)).collect();
-        let generated = device.lacks_credentials().then(secrets::generate).transpose().map_err(bad)?;
+        // A repeated request must not replace the secret that the first one has generated.
+        let needs_secret = existing.as_ref().is_none_or(|record| {
+            device.protocol.is_some()
+                && !record.is_blocked
+                && record.contact_ms == 0
+                && !has_credentials(record)
+        });
+        let generated =
+            (needs_secret && device.lacks_credentials()).then(secrets::generate).transpose().map_err(bad)?;
         device.secret = device.secret.or(generated.clone());
+        let is_blocked = existing.is_some_and(|record| record.is_blocked);
+        device.keeps_block = device.secret.is_some() && (is_blocked || can_keep_block(&self.registry));
         Ok(with_secret(name, &self.registry.add(device).await?, generated))
     }
 
@@ -87,34 +99,30 @@ impl DevicesApi {
         let result = self.registry.rotate(name, secret.clone(), now).await?;
         Ok(with_secret(name, &result, given.is_none().then_some(secret)))
     }
-
-    pub(super) async fn put_preset(&self, name: &str, body: &[u8]) -> Outcome {
-        let Preset { conditions, percent, values } = parse(body)?;
-        let values = values.into_iter().map(|(key, json)| value(key, &json)).collect();
-        let preset =
-            v1::Preset { name: name.to_owned(), conditions, percent: percent.unwrap_or(100), values };
-        done(name, &self.registry.put_preset(preset).await?)
-    }
 }
 
 /// Reads a JSON object in which null removes a key.
 pub(super) fn edit(body: &[u8]) -> Result<v1::EditValues, Failure> {
+    parse(body).map(edit_of)
+}
+
+pub(super) fn edit_of(members: BTreeMap<String, Option<Box<RawValue>>>) -> v1::EditValues {
     let mut edit = v1::EditValues::default();
-    for (key, json) in parse::<BTreeMap<String, Option<Box<RawValue>>>>(body)? {
+    for (key, json) in members {
         match json {
             Some(json) => edit.set.push(value(key, &json)),
             None => edit.removed.push(key),
         }
     }
-    Ok(edit)
+    edit
 }
 
-fn value(key: String, json: &RawValue) -> DeviceValue {
+pub(super) fn value(key: String, json: &RawValue) -> DeviceValue {
     values::value(key, serde_json::from_str::<String>(json.get()).unwrap_or_else(|_| json.get().to_owned()))
 }
 
 /// Reads a JSON body, which may be empty.
-fn parse<T: DeserializeOwned + Default>(body: &[u8]) -> Result<T, Failure> {
+pub(super) fn parse<T: DeserializeOwned + Default>(body: &[u8]) -> Result<T, Failure> {
     if body.trim_ascii().is_empty() {
         return Ok(T::default());
     }

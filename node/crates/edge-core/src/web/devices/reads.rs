@@ -42,7 +42,7 @@ impl DevicesApi {
         query.finish()?;
         let device =
             self.registry.device(name).await?.ok_or(RegistryError::NotFound(format!("device {name}")))?;
-        Ok(json(&show::details(&device, &self.scl)))
+        Ok(json(&show::details(&device, &self.scl, now().0)))
     }
 
     pub(super) async fn presets(&self, query: Query) -> Outcome {

@@ -35,12 +35,19 @@ pub(super) struct Findings {
     /// Requested objects, each with the fault if the device failed to list its parameters.
     objects: BTreeMap<String, Option<Fault>>,
     tables: Vec<TableReport>,
+    /// The instance numbers of the tables that were queried for them; `None` until the device has listed a table.
+    pub(super) instances: BTreeMap<String, Option<Vec<String>>>,
 }
 
 impl Findings {
     pub(super) fn new(root: &'static str, parameters: &[Parameter]) -> Findings {
-        let mut findings =
-            Findings { root, values: Vec::new(), objects: BTreeMap::new(), tables: Vec::new() };
+        let mut findings = Findings {
+            root,
+            values: Vec::new(),
+            objects: BTreeMap::new(),
+            tables: Vec::new(),
+            instances: BTreeMap::new(),
+        };
         findings.add(parameters);
         findings
     }
@@ -78,12 +85,14 @@ impl Findings {
     /// Records the objects in a table. `path` is its full path, and `names` includes all names below it.
     pub(super) fn add_table(&mut self, path: &str, names: &[String]) {
         let below_root = path.strip_prefix(self.root).unwrap_or(path);
-        let number = |name: &String| {
-            let number = name.strip_prefix(path)?.split('.').next()?.to_owned();
-            number.parse::<u32>().is_ok().then(|| format!("{below_root}{number}"))
-        };
-        let instances = names.iter().filter_map(number).collect();
+        let instances =
+            numbers(path, names).into_iter().map(|number| format!("{below_root}{number}")).collect();
         self.tables.push(TableReport { path: below_root.to_owned(), instances });
+    }
+
+    pub(super) fn add_instances(&mut self, table: &str, names: Option<&[String]>) {
+        let numbers = names.map(|names| numbers(table, names).into_iter().map(str::to_owned).collect());
+        self.instances.insert(table.to_owned(), numbers);
     }
 
     pub(super) fn tables(&self) -> &[TableReport] {
@@ -175,4 +184,10 @@ impl Findings {
         let fault = self.objects.get(path)?.clone();
         Some(ObjectReport { parameters: self.parameters_of(path), fault })
     }
+}
+
+/// Returns the instance numbers among the names below a table.
+fn numbers<'a>(table: &str, names: &'a [String]) -> BTreeSet<&'a str> {
+    let segments = names.iter().filter_map(|name| name.strip_prefix(table)?.split('.').next());
+    segments.filter(|segment| segment.parse::<u32>().is_ok()).collect()
 }

@@ -93,6 +93,20 @@ impl Session {
         self.next()
     }
 
+    pub(crate) fn list_instances(&mut self, tables: Vec<String>) -> Step {
+        tables.iter().for_each(|table| self.findings.add_instances(table, None));
+        if self.has_restarted || self.messages > MESSAGES_MAX {
+            return Step::End;
+        }
+        let own = tables.into_iter().filter(|table| table.starts_with(self.findings.root));
+        self.questions.extend(own.map(|table| PendingRpc::Names(table, Selection::Instances)));
+        self.next()
+    }
+
+    pub(crate) fn instances(&self, table: &str) -> Option<Option<&[String]>> {
+        self.findings.instances.get(table).map(Option::as_deref)
+    }
+
     /// Completes the commands that have timed out, and queues CancelTransfer for canceled transfers.
     fn enqueue_overdue(&mut self) {
         let software = self.software().to_owned();

@@ -5,7 +5,7 @@ use super::{
     selection::Selection,
 };
 use banyan_model::{Body, Representation, ResourceType, Timestamp, Value, command_values, value::Element};
-use banyan_registry::Selector;
+use banyan_registry::{Selector, times};
 
 /// Namespace of the elements.
 const NAMESPACE: &str = "urn:banyan:campaign";
@@ -25,6 +25,8 @@ pub(super) struct Campaign {
     pub(super) group: String,
     /// The selector of the devices, if they are not a group.
     pub(super) conditions: Option<Vec<String>>,
+    /// True if the conditions are used even if they look mistyped.
+    pub(super) is_forced: bool,
     /// Name of the mgmtCmd below each device's mgmtObjs; empty if the members are mgmtCmds themselves.
     command: String,
     /// Arguments for the command.
@@ -101,6 +103,7 @@ impl Campaign {
         Ok(Campaign {
             group,
             conditions: (!conditions.is_empty()).then_some(conditions),
+            is_forced: text("force") == Some("true"),
             command: text("command").unwrap_or_default().to_owned(),
             arguments: arguments.collect::<Result<_, _>>()?,
             version: text("version").map(str::to_owned),
@@ -110,7 +113,10 @@ impl Campaign {
                 stop_above: number("stopAbove", 5, 100)?,
                 tries: u32::try_from(number("tries", 1, 10)?).unwrap_or(1),
                 minutes: number("minutes", 60, MINUTES_MAX)?,
-                window: text("window").map(window).transpose()?,
+                window: text("window")
+                    .map(times::window)
+                    .transpose()
+                    .map_err(|why| format!("window: {why}"))?,
             },
             state,
         })
@@ -138,18 +144,6 @@ impl Campaign {
         let value = command_values::arguments(self.arguments.iter().cloned());
         Body::Attribute { name: "execReqArgs".to_owned(), value }
     }
-}
-
-/// Parses a window such as `01:00-05:00` into minutes after midnight.
-fn window(text: &str) -> Result<(u32, u32), String> {
-    let minutes = |time: &str| {
-        let (hours, minutes) = time.trim().split_once(':')?;
-        let (hours, minutes): (u32, u32) = (hours.parse().ok()?, minutes.parse().ok()?);
-        (hours < 24 && minutes < 60).then_some(hours * 60 + minutes)
-    };
-    let times =
-        text.split_once(['-', '\u{2013}']).and_then(|(from, to)| Some((minutes(from)?, minutes(to)?)));
-    times.ok_or_else(|| format!("window: {text:?} is not a time range such as 01:00-05:00"))
 }
 
 impl Progress {

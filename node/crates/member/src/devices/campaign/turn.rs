@@ -9,6 +9,7 @@ use crate::clock;
 use banyan_model::{
     Body, Method, Representation, RequestId, ResourceType, ResponsePrimitive, StatusCode, query::DEVICE_INFO,
 };
+use banyan_registry::values;
 use xxhash_rust::xxh3::xxh3_64;
 
 const MINUTE_MS: i64 = 60_000;
@@ -108,7 +109,7 @@ impl Turn<'_> {
         match self.device_info().await {
             Ok(info) if runs_version(&info, version) => TurnState::Ended(TurnEnd::Succeeded),
             Ok(info) if is_late => {
-                let actual = VERSIONS.iter().find_map(|name| info.text(name)).unwrap_or_default();
+                let actual = firmware(&info).unwrap_or_default();
                 TurnState::Failed(format!(
                     "the device reported success but runs version {actual:?}, not {version:?}"
                 ))
@@ -161,11 +162,13 @@ impl Turn<'_> {
     }
 }
 
-/// Attributes of deviceInfo in which the protocols report a version.
-const VERSIONS: [&str; 2] = ["firmwareVersion", "softwareVersion"];
+/// Returns the fact `firmware`, as the registry has it.
+fn firmware(device_info: &Representation) -> Option<String> {
+    values::get(&values::facts_of(|name| device_info.text(name)), "firmware").map(str::to_owned)
+}
 
 fn runs_version(device_info: &Representation, version: &str) -> bool {
-    VERSIONS.iter().any(|name| device_info.text(name).is_some_and(|actual| actual.trim() == version))
+    firmware(device_info).is_some_and(|actual| actual == version)
 }
 
 fn describe(error: &ResponsePrimitive) -> String {
@@ -181,4 +184,19 @@ fn is_transient(status: StatusCode) -> bool {
             | StatusCode::GatewayTimeout
             | StatusCode::BadGateway
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use banyan_model::Value;
+
+    #[test]
+    fn the_software_version_counts_only_for_a_device_without_a_firmware_version() {
+        let mut info = Representation::new(ResourceType::MgmtObj);
+        info.set("softwareVersion", Value::Text("2.0".to_owned()));
+        assert!(runs_version(&info, "2.0"));
+        info.set("firmwareVersion", Value::Text("1.0".to_owned()));
+        assert!(runs_version(&info, "1.0") && !runs_version(&info, "2.0"));
+    }
 }

@@ -3,8 +3,9 @@
 //! Nothing here is stored, because a stored flag would be wrong after a failure. An edge reports its changes, and reports
 //! everything again when it gets a new epoch: from a new leader, or after it was silent for too long.
 
-use banyan_proto::v1;
-use banyan_registry::Protocol;
+use banyan_model::Timestamp;
+use banyan_proto::v1::{self, DeviceEventCause};
+use banyan_registry::{Protocol, history};
 use std::{
     collections::HashMap,
     time::{Duration, Instant},
@@ -26,6 +27,7 @@ pub(crate) struct Presence {
 }
 
 struct Edge {
+    name: String,
     epoch: u64,
     heard_at: Instant,
     heard_ms: i64,
@@ -37,6 +39,8 @@ struct Seen {
     online_until_ms: i64,
     /// The edges at which the device is connected.
     edges: Vec<u64>,
+    /// The creationTime of the last message on `reported` that the record includes, if this leader has read one.
+    reported_until: Option<Timestamp>,
 }
 
 impl Presence {
@@ -55,14 +59,24 @@ impl Presence {
         let epoch = match self.edges.get(&report.edge) {
             Some(edge) if edge.epoch == report.epoch => edge.epoch,
             _ => {
-                self.remove_edge(report.edge);
+                // The edge reports its connections again.
+                self.remove_edge(report.edge, DeviceEventCause::EdgeLost);
                 rand::random_range(1..=u64::MAX)
             }
         };
-        self.edges.insert(report.edge, Edge { epoch, heard_at: now, heard_ms: now_ms });
+        self.edges.insert(
+            report.edge,
+            Edge { name: report.edge_name.clone(), epoch, heard_at: now, heard_ms: now_ms },
+        );
         for contact in &report.contacts {
             let protocol = Protocol::stored(&contact.protocol);
-            let new = || Seen { protocol, contact_ms: 0, online_until_ms: 0, edges: Vec::new() };
+            let new = || Seen {
+                protocol,
+                contact_ms: 0,
+                online_until_ms: 0,
+                edges: Vec::new(),
+                reported_until: None,
+            };
             let seen = self.devices.entry(contact.name.as_str().into()).or_insert_with(new);
             let contact_ms = now_ms.saturating_sub_unsigned(contact.ago_ms);
             if contact_ms >= seen.contact_ms {
@@ -77,25 +91,45 @@ impl Presence {
         epoch
     }
 
-    /// Disconnects the devices of the edges that are silent.
-    pub(crate) fn expire(&mut self, now: Instant) {
+    /// Disconnects the devices of the edges that are silent, and returns the events for their histories.
+    pub(crate) fn expire(&mut self, now: Instant) -> Vec<v1::DeviceEvents> {
         let silent = self.edges.iter().filter(|(_, edge)| now.duration_since(edge.heard_at) >= EDGE_TIMEOUT);
-        for edge in silent.map(|(id, _)| *id).collect::<Vec<_>>() {
-            self.remove_edge(edge);
-        }
+        let silent: Vec<u64> = silent.map(|(id, _)| *id).collect();
+        silent.into_iter().flat_map(|edge| self.remove_edge(edge, DeviceEventCause::EdgeLost)).collect()
     }
 
-    fn remove_edge(&mut self, id: u64) {
-        let Some(edge) = self.edges.remove(&id) else { return };
-        for seen in self.devices.values_mut().filter(|seen| seen.edges.contains(&id)) {
+    /// Disconnects the devices of an edge that is stopping, and returns the events for their histories.
+    pub(super) fn stop_edge(&mut self, id: u64, now_ms: i64) -> Vec<v1::DeviceEvents> {
+        self.edges.get_mut(&id).into_iter().for_each(|edge| edge.heard_ms = now_ms);
+        self.remove_edge(id, DeviceEventCause::EdgeStopped)
+    }
+
+    fn remove_edge(&mut self, id: u64, cause: DeviceEventCause) -> Vec<v1::DeviceEvents> {
+        let Some(edge) = self.edges.remove(&id) else { return Vec::new() };
+        let event =
+            v1::DeviceEvent { edge: edge.name, ..history::event(cause, "", String::new(), edge.heard_ms) };
+        let mut events = Vec::new();
+        for (name, seen) in self.devices.iter_mut().filter(|(_, seen)| seen.edges.contains(&id)) {
+            let is_managed = seen.protocol.is_managed();
+            events.push(v1::DeviceEvents { name: name.to_string(), is_managed, events: vec![event.clone()] });
             seen.edges.retain(|edge| *edge != id);
             seen.contact_ms = seen.contact_ms.max(edge.heard_ms);
             self.connected -= usize::from(seen.edges.is_empty());
         }
+        events
+    }
+
+    /// Returns how far this leader has read an application's messages on `reported`.
+    pub(crate) fn reported_until(&self, name: &str) -> Option<Timestamp> {
+        self.devices.get(name)?.reported_until
+    }
+
+    pub(crate) fn set_reported_until(&mut self, name: &str, time: Timestamp) {
+        self.devices.get_mut(name).into_iter().for_each(|seen| seen.reported_until = Some(time));
     }
 
     /// Returns true if a device is online, and the time of its last contact.
-    pub(super) fn of(&self, record: &v1::DeviceRecord, now_ms: i64) -> (bool, i64) {
+    pub(crate) fn of(&self, record: &v1::DeviceRecord, now_ms: i64) -> (bool, i64) {
         // An scl and an application may have the same name, and a name may have belonged to a deleted device.
         let is_meant =
             |seen: &&Seen| seen.protocol.is_managed() == Protocol::stored(&record.protocol).is_managed();
@@ -151,7 +185,12 @@ mod tests {
             online_ms: *online_ms,
             ..Default::default()
         };
-        v1::PresenceReport { edge, epoch, last_slot: 0, contacts: contacts.iter().map(contact).collect() }
+        v1::PresenceReport {
+            edge,
+            epoch,
+            contacts: contacts.iter().map(contact).collect(),
+            ..Default::default()
+        }
     }
 
     fn of(presence: &Presence, name: &str, now_ms: i64) -> (bool, i64) {
@@ -176,7 +215,11 @@ mod tests {
         let mut presence = Presence::new(now);
         let epoch = presence.report(&report(1, 0, &[("a", true, 0), ("b", false, 60_000)]), now, 10);
         assert_eq!(presence.report(&report(1, epoch, &[]), now, 5_000), epoch);
-        presence.expire(now + EDGE_TIMEOUT);
+        let [lost] = presence.expire(now + EDGE_TIMEOUT).try_into().unwrap();
+        assert_eq!(
+            (&*lost.name, lost.events[0].cause(), lost.events[0].last_ms),
+            ("a", DeviceEventCause::EdgeLost, 5_000)
+        );
         assert_eq!([of(&presence, "a", 30_000), of(&presence, "b", 30_000)], [(false, 5_000), (true, 10)]);
         assert_eq!((of(&presence, "b", 60_010), presence.connected()), ((false, 10), 0));
         assert_ne!(

@@ -14,7 +14,7 @@ use banyan_proto::v1::{
 };
 use banyan_raft::ReadProof;
 use banyan_registry::{
-    Protocol, Selector, apply, audit, device,
+    Protocol, Selector, apply, audit, device, history,
     presets::Presets,
     records,
     search::{self, Position, Subject},
@@ -108,13 +108,12 @@ impl RequestRouter {
             Query::Device(name) => {
                 let presets = self.presets().await?;
                 let record = shard.read_records(device::slot(&name), |view| records::device(view, &name))?;
-                let state = self.leader_state(shard);
-                record.map(|record| {
-                    let (is_online, contact_ms) = state.lock().presence.of(&record, clock::now().0);
-                    Response::Device(Box::new(
-                        Subject { record: &record, is_online, contact_ms, presets: &presets }.view(),
-                    ))
-                })
+                let Some(record) = &record else { return Ok(None) };
+                let history = &self.history_of(shard, record)?;
+                let now_ms = clock::now().0;
+                let (is_online, contact_ms) = self.leader_state(shard).lock().presence.of(record, now_ms);
+                let subject = Subject { record, is_online, contact_ms, presets: &presets, history, now_ms };
+                Some(Response::Device(Box::new(subject.view())))
             }
             Query::Access(name) => {
                 let record = shard.read_records(device::slot(&name), |view| records::device(view, &name))?;
@@ -199,8 +198,9 @@ impl RequestRouter {
         search: v1::DeviceSearch,
     ) -> Result<v1::DevicePage, Failure> {
         let selector = Selector::parse(&search.conditions).map_err(Failure::Rejected)?;
-        let needs_presets =
-            selector.needs_presets() || search.count_by.iter().any(|key| search::needs_presets(key));
+        let keys = || selector.keys().chain(search.count_by.iter().map(String::as_str));
+        let needs_presets = keys().any(search::needs_presets);
+        let needs_history = keys().any(|key| key == history::PROBLEM);
         let presets: Arc<Presets> = if needs_presets { self.presets().await? } else { Arc::default() };
         let started = Instant::now();
         let now_ms = clock::now().0;
@@ -223,7 +223,8 @@ impl RequestRouter {
                     break;
                 }
                 let (is_online, contact_ms) = state.lock().presence.of(record, now_ms);
-                let subject = Subject { record, is_online, contact_ms, presets: &presets };
+                let history = &if needs_history { self.history_of(shard, record)? } else { Vec::new() };
+                let subject = Subject { record, is_online, contact_ms, presets: &presets, history, now_ms };
                 if !subject.matches(&selector, inactive_since) {
                     continue;
                 }
@@ -279,6 +280,18 @@ impl RequestRouter {
         // First, because the edge repeats a report that fails, and a new epoch in the response must not be lost.
         self.store_contacts(shard, contacts.collect(), deadline).await?;
         let state = self.leader_state(shard);
+        let mut devices = std::mem::take(&mut report.events);
+        devices.retain(|device| (slots.first..=slots.last).contains(&device::slot(&device.name)));
+        let clock_difference_ms = now_ms.saturating_sub(report.sent_ms);
+        for event in devices.iter_mut().flat_map(|device| &mut device.events) {
+            event.first_ms = event.first_ms.saturating_add(clock_difference_ms).min(now_ms);
+            event.last_ms = event.last_ms.saturating_add(clock_difference_ms).min(now_ms);
+            event.edge.clone_from(&report.edge_name);
+        }
+        if report.is_last {
+            devices.extend(state.lock().presence.stop_edge(report.edge, now_ms));
+        }
+        self.add_events(shard, devices).await?;
         let mut state = state.lock();
         for contact in
             report.contacts.iter().filter(|contact| !Protocol::stored(&contact.protocol).is_managed())

@@ -21,7 +21,7 @@ use banyan_proto::{
 use banyan_registry::{
     OPERATIONS_MAX, Protocol,
     apply::{self, is_change, rejection},
-    device, records,
+    device, presets, records,
     search::CONTACT_PRECISION_MS,
 };
 use bytes::Bytes;
@@ -71,6 +71,13 @@ impl RequestRouter {
         let _permit = (!batch.is_dry_run).then(|| shard.admit_batch(&batch)).transpose()?;
         let operations = &mut batch.operations;
         for operation in operations.iter_mut() {
+            if apply::needs_fleet_operations(operation)
+                && !shard.group().uses_later(LaterFeature::FleetOperations)
+            {
+                return Err(
+                    ShardError::busy("the shard does not use the feature `fleet-operations` yet").into()
+                );
+            }
             if let Some(Operation::Delete(delete)) = &mut operation.kind {
                 delete.records_time = shard.group().uses_later(LaterFeature::SubscriberAccess);
             }
@@ -123,7 +130,9 @@ impl RequestRouter {
                 Some(Operation::Report(_)) => {
                     let presets = self.presets().await?;
                     let record = shard.read_records(slot, |view| records::device(view, name))?;
-                    result.desired = record.map(|record| presets.desired(&record)).unwrap_or_default();
+                    let Some(record) = record else { continue };
+                    result.desired = presets.desired(&record);
+                    self.drop_outdated_results(shard, &record, &result.desired).await?;
                 }
                 Some(Operation::Label(_) | Operation::Set(_))
                     if !Protocol::stored(&result.protocol).is_managed() =>
@@ -143,6 +152,21 @@ impl RequestRouter {
             return Err(failure);
         }
         Ok(results)
+    }
+
+    /// Must complete before a session learns the desired values, because it may send them and then break off.
+    async fn drop_outdated_results(
+        &self,
+        shard: &ShardHandle,
+        record: &v1::DeviceRecord,
+        desired: &[v1::DesiredValues],
+    ) -> Result<(), Failure> {
+        let outdated = presets::outdated(record, desired);
+        if outdated.is_empty() || !shard.group().uses_later(LaterFeature::FleetOperations) {
+            return Ok(());
+        }
+        let report = v1::DeviceReport { protocol: record.protocol.clone(), outdated, ..Default::default() };
+        self.apply_own(shard, vec![(record.name.clone(), Operation::Report(report))]).await
     }
 
     async fn seal_secrets(

@@ -2,17 +2,19 @@
 
 use crate::subtree::{ShardError, ShardHandle, handle::Inner};
 use banyan_model::{
-    Operation, Path, Refusal, Representation, RequestId, RequestPrimitive, ResourceType, Value,
+    Body, Operation, Path, Refusal, Representation, RequestId, RequestPrimitive, ResourceType, Value,
     admit::Admission,
     execute,
     index::Term,
     primitive::Conditions,
-    query::{self, DeviceAction, DeviceState, ParameterChange},
+    query::{self, DeviceAction, DeviceState, ParameterChange, REPORTS},
     record::Resource,
     tree::Tree,
     validate,
+    value::Element,
 };
-use std::{collections::BTreeSet, mem};
+use banyan_registry::values;
+use std::{borrow::Cow, collections::BTreeSet, mem};
 use tokio::sync::watch;
 
 /// Maximum number of individually tracked commands. Above this limit, all commands are checked.
@@ -74,7 +76,7 @@ impl ShardHandle {
     ) -> Result<Result<Option<ParameterChange>, Refusal>, ShardError> {
         let Inner { scl, config, .. } = &*self.inner;
         self.inner.read_at(&stored.path, |view| {
-            let change = query::parameter_changes(&Tree::new(view, scl), stored, request)?;
+            let change = query::parameter_changes(&Tree::new(view, scl), &assumed(stored, request), request)?;
             if change.is_none() {
                 return Ok(Ok(None));
             }
@@ -192,4 +194,26 @@ impl ShardHandle {
     pub fn found(&self, search_string: &str, max: usize) -> Result<Vec<Path>, ShardError> {
         Ok(self.indexed(Term::SearchString(search_string), None, max)?.0)
     }
+}
+
+/// Returns a mirror of a device's object with only the parameters that an update need not send if it repeats them.
+///
+/// The device may have changed a value since the mirror was read, so every parameter that a client has picked is sent. A client that
+/// returns the whole resource has not picked its unchanged parameters, and some of them are usually read-only.
+fn assumed<'a>(stored: &'a Resource, request: &RequestPrimitive) -> Cow<'a, Resource> {
+    let Body::Representation(wanted) = &request.body else { return Cow::Borrowed(stored) };
+    let shown = || stored.representation.elements().iter().filter(|element| element.namespace != REPORTS);
+    let repeated = |shown: &Element| wanted.elements().iter().find(|element| element.name == shown.name);
+    let is_whole = shown().all(|shown| repeated(shown).is_some());
+    let has_other_purpose = wanted.attributes.len() > 1
+        || shown().any(|shown| repeated(shown).is_some_and(|element| element.text != shown.text));
+    if is_whole && has_other_purpose {
+        return Cow::Borrowed(stored);
+    }
+    // A password is shown as empty, whatever its value.
+    let children =
+        shown().filter(|shown| shown.text.is_empty() && values::is_secret(&shown.name)).cloned().collect();
+    let mut assumed = stored.clone();
+    assumed.representation.set("##other", Value::Any(Element { children, ..Element::default() }));
+    Cow::Owned(assumed)
 }

@@ -4,11 +4,11 @@
 use super::scl_removal::SclRemoval;
 use crate::subtree::handle::Inner;
 use banyan_model::{
-    Command, Method, Operation, Path, RequestId, RequestPrimitive, SubtreeRoot,
-    internal::binding::BoundTarget,
+    Body, Command, Method, Operation, Path, RequestId, RequestPrimitive, SubtreeRoot,
+    internal::binding::BoundTarget, value::Element,
 };
 use banyan_proto::{convert, internal::binding::with_targets, release::LaterFeature, v1};
-use banyan_registry::device;
+use banyan_registry::{device, values};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::{
@@ -18,6 +18,10 @@ use std::{
         atomic::{AtomicUsize, Ordering},
     },
 };
+
+const CAMPAIGN_NAMESPACE: &str = "urn:banyan:campaign";
+/// Maximum number of a campaign's settings in its audit record.
+const CAMPAIGN_SETTINGS_MAX: usize = 64;
 
 /// The actors of the writes that a node is executing. A write passes through many steps on its way to the log, and keeps
 /// its request id in all of them.
@@ -68,8 +72,9 @@ impl Drop for ActorGuard {
 pub(crate) fn record(actor: v1::Actor, request: &RequestPrimitive, address: String) -> v1::AuditRecord {
     let root = request.subtree().map(|subtree| subtree.path()).unwrap_or_default();
     let entity = &request.requesting_entity.0;
+    let role = (*entity != actor.name).then(|| format!("as {entity}"));
     v1::AuditRecord {
-        detail: if *entity == actor.name { String::new() } else { format!("as {entity}") },
+        detail: role.into_iter().chain(campaign_settings(request)).collect::<Vec<_>>().join(", "),
         actor: Some(actor),
         action: format!("{:?}", request.method).to_lowercase(),
         target: address,
@@ -77,6 +82,22 @@ pub(crate) fn record(actor: v1::Actor, request: &RequestPrimitive, address: Stri
         id: rand::random(),
         ..v1::AuditRecord::default()
     }
+}
+
+/// Returns the settings of the campaign that a request starts or changes, without secrets.
+fn campaign_settings(request: &RequestPrimitive) -> Vec<String> {
+    let Body::Representation(resource) = &request.body else { return Vec::new() };
+    let settings = resource.elements().iter().filter(|element| element.namespace == CAMPAIGN_NAMESPACE);
+    let setting = |element: &Element| match element.name.as_str() {
+        "argument" => {
+            values::parse(&element.text).map(|argument| values::words(&[argument])).unwrap_or_default()
+        }
+        name => format!("{name} {}", element.text),
+    };
+    settings
+        .take(CAMPAIGN_SETTINGS_MAX)
+        .map(|element| values::printable(&values::without_url_secrets(&setting(element))))
+        .collect()
 }
 
 /// What a write's log entry has besides its command.

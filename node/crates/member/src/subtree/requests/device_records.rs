@@ -10,6 +10,7 @@ use crate::{
 use banyan_model::{RequestId, apply::recorded, path::Slot, query, value::NamedReference};
 use banyan_proto::{
     convert,
+    release::LaterFeature,
     v1::{self, registry_operation::Kind},
 };
 use banyan_registry::apply::{self, Place};
@@ -59,10 +60,19 @@ impl ShardHandle {
         operations: Vec<v1::RegistryOperation>,
     ) -> Result<Vec<v1::RegistryResult>, ShardError> {
         let at = self.now();
+        let batch = self.with_rules(v1::RegistryBatch { operations, ..Default::default() });
         self.inner.read(|view| {
             let owns = |slot| view.answers_for(slot) && !self.inner.owned_slots.is_closed(slot);
-            apply::dry_run(view, Place { scl: &self.inner.scl, at, owns: &owns }, operations)
+            apply::dry_run(view, Place { scl: &self.inner.scl, at, owns: &owns }, batch)
         })
+    }
+
+    /// Selects the rules that all replicas know.
+    fn with_rules(&self, batch: v1::RegistryBatch) -> v1::RegistryBatch {
+        v1::RegistryBatch {
+            has_fleet_operations: self.group().uses_later(LaterFeature::FleetOperations),
+            ..batch
+        }
     }
 
     /// Returns the permit for a batch, if the cluster's mode allows it.
@@ -86,7 +96,7 @@ impl ShardHandle {
             sequence,
             acked_below,
             at_ms,
-            batch: Some(batch),
+            batch: Some(self.with_rules(batch)),
             command: Bytes::new(),
         };
         self.propose_in_any_mode(convert::registry_entry_to_bytes(entry)).await

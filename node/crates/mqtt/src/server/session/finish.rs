@@ -2,6 +2,8 @@
 
 use super::{Ending, FINISH_TIMEOUT, Reading, Session};
 use crate::{protocol::DisconnectReason, server::inbox::Dismissal};
+use banyan_edge_core::presence::Cause;
+use banyan_program::clock;
 use banyan_proto::v1;
 use std::{
     future::poll_fn,
@@ -18,6 +20,7 @@ impl Session {
     /// Stores what the client has sent, closes the connection, and records its end.
     pub(super) async fn finish(mut self: Box<Self>, mut ending: Ending) {
         tracing::debug!(client = self.origin.client_id, ?ending, "MQTT connection closed");
+        let ended_ms = clock::now_ms();
         self.client.leave();
         self.close_api();
         // A client whose edge cannot reach the cluster should move to another edge without delay.
@@ -41,6 +44,7 @@ impl Session {
                 (0..self.requests.len()).for_each(|_| _ = self.service.metrics.messages.lost.inc());
             }
         }
+        self.record_end(ending, ended_ms);
         match ending {
             Ending::Closed(reason, why) => self.link.wire.disconnect(reason, why),
             Ending::Revoked(why) => self.link.wire.disconnect(DisconnectReason::NotAuthorized, why),
@@ -70,6 +74,35 @@ impl Session {
             link.end().await;
         };
         tokio::join!(storing, closing);
+    }
+
+    /// Counts the end of the connection, and adds it to the device's history.
+    fn record_end(&mut self, ending: Ending, at_ms: i64) {
+        let counters = &self.service.metrics.disconnects;
+        let (counter, cause, detail) = match ending {
+            Ending::Goodbye => (&counters.by_client, Cause::Disconnected, ""),
+            Ending::Lost | Ending::Broken => (&counters.lost, Cause::ConnectionLost, ""),
+            Ending::Closed(DisconnectReason::KeepAliveTimeout, _) => {
+                (&counters.keep_alive, Cause::KeepAliveTimeout, "")
+            }
+            Ending::Closed(DisconnectReason::SessionTakenOver, _)
+            | Ending::Fenced(DisconnectReason::SessionTakenOver) => {
+                (&counters.taken_over, Cause::TakenOver, "")
+            }
+            // The edge's last report ends the connections of all its devices.
+            Ending::Closed(DisconnectReason::ServerShuttingDown, _) => {
+                counters.by_edge.inc();
+                return;
+            }
+            Ending::Closed(_, why) | Ending::Revoked(why) => (&counters.by_edge, Cause::ClosedByEdge, why),
+            Ending::Fenced(_) => {
+                (&counters.by_edge, Cause::ClosedByEdge, "the cluster no longer has the connection")
+            }
+        };
+        counter.inc();
+        if let Some(presence) = self.presence.take() {
+            presence.record(cause, detail, self.origin.address, at_ms);
+        }
     }
 
     /// Executes the remaining requests and, while `is_reading`, those that have already arrived.

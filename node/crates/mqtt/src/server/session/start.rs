@@ -23,9 +23,10 @@ use crate::{
     },
 };
 use aws_lc_rs::digest::{SHA256, digest};
+use banyan_edge_core::presence::Cause;
 use banyan_model::Path;
 use banyan_net::{Share, TenantId};
-use banyan_program::backoff::Backoff;
+use banyan_program::{backoff::Backoff, clock};
 use banyan_proto::v1::{self, BrokerStatus, broker_operation::Kind};
 use banyan_registry::Protocol;
 use bytes::Bytes;
@@ -128,6 +129,9 @@ pub(super) async fn start(
     }
     let device = session.cluster.scl.local_path(&session.entity.0);
     session.presence = device.and_then(|device| service.guard.presence().connect(&device, Protocol::Mqtt));
+    if let Some(presence) = &session.presence {
+        presence.record(Cause::Connected, "MQTT", address, clock::now_ms());
+    }
     session.link.wire.resume(std::time::Instant::now());
     Some(session)
 }
