@@ -166,6 +166,11 @@ BanyanRevocationsBehind:
   bad: {'banyan_registry_shards_behind{instance="node-1"}': 0 2x9}
   # A new leader counts as behind until it has checked its shard.
   good: {banyan_registry_shards_behind: 0 0 0 0 4 0x9}
+BanyanCampaignStopped:
+  after: 5m
+  bad: {banyan_campaigns_stopped: 0 1x9}
+  # The operator has resumed the campaign.
+  good: {banyan_campaigns_stopped: 0 1 0x9}
 BanyanAllEdgesDown:
   after: 5m
   bad: {'banyan_edge_ready{instance="edge-0"}': 1 1 stale, 'banyan_edge_ready{instance="edge-1"}': 1 stale}

@@ -151,6 +151,14 @@ class Wakaama(DeviceTest):
         self.wait_for_success(self.execute("updated", "download", url="coap://files.invalid/2.0"))
         self.assertIn("installed coap://files.invalid/2.0", self.output.read_text())
 
+    def test_a_campaign_reaches_a_client_at_its_first_registration(self):
+        login = self.add("late")
+        self.ctl("campaign", "start", "update", "--where", "name=late", "--command", "download", "url=coap://files.invalid/3.0")
+        wait_for("the first stage", lambda: "1 pending" in self.ctl("campaign", "show", "update"))
+        self.start("late", self.edge.coaps, *login)
+        wait_for("the end", lambda: self.ctl("campaign", "show", "update").startswith("finished"), 60)
+        self.assertEqual(self.output.read_text().count("installed coap://files.invalid/3.0"), 1)
+
     def test_firmware_is_pushed_to_the_client_in_blocks(self):
         image = ",".join(map(str, range(500)))
         (self.folder / "image").write_text(image)

@@ -1,5 +1,6 @@
 //! Tests on the reference installation, which has only the settings that an operator gets (docs/gateway.md).
 
+mod campaigns;
 mod clocks;
 mod dashboards;
 mod failover;

@@ -1,6 +1,7 @@
 //! The device registry: import, search, presence, presets, changes and campaigns over a selector, and the audit log.
 
 mod api;
+mod campaigns;
 mod failures;
 mod import;
 mod model;

@@ -225,6 +225,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot tell the edges about blocked devices or revoked device secrets."
           runbook: docs/runbooks.md#banyanrevocationsbehind
+      - alert: BanyanCampaignStopped
+        expr: sum by (namespace) (banyan_campaigns_stopped) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: A campaign has stopped itself. Its remaining devices do not get the command.
+          runbook: docs/runbooks.md#banyancampaignstopped
   - name: banyan-edges
     rules:
       - alert: BanyanAllEdgesDown

@@ -39,6 +39,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     builder = builder.boxed("banyan.v1.Command.operation.registry").boxed("banyan.v1.Submission.actor");
     builder = builder.boxed("banyan.v1.RegistryOperation.kind.put").boxed("banyan.v1.RegistryResponse.kind.device");
     builder = builder.boxed("banyan.v1.RegistryResponse.kind.account").boxed("banyan.v1.Command.operation.restore");
+    builder = builder.boxed("banyan.v1.RegistryOperation.kind.campaign");
     for secret in SECRETS {
         builder = builder.skip_debug([format!("banyan.v1.{secret}")]);
     }

@@ -2472,6 +2472,168 @@ impl NotifyMedia {
         }
     }
 }
+/// What the leader of a device's shard needs to know about a campaign. It is read from the tree, and is not stored.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Rollout {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The creationTime of the campaign, in milliseconds since 1970.
+    #[prost(sint64, tag = "2")]
+    pub created_ms: i64,
+    /// The elements of the campaign's management object.
+    #[prost(message, repeated, tag = "3")]
+    pub settings: ::prost::alloc::vec::Vec<CampaignSetting>,
+    #[prost(bool, tag = "4")]
+    pub has_ended: bool,
+    /// The last positions, in the campaign's order of devices, whose stage is open and whose turn has come.
+    #[prost(fixed64, optional, tag = "5")]
+    pub stage_end: ::core::option::Option<u64>,
+    #[prost(fixed64, optional, tag = "6")]
+    pub turn_end: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CampaignSetting {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub text: ::prost::alloc::string::String,
+}
+/// Stored in the slot of a device, from its first attempt on.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CampaignResult {
+    #[prost(string, tag = "1")]
+    pub campaign: ::prost::alloc::string::String,
+    #[prost(enumeration = "CampaignState", tag = "2")]
+    pub state: i32,
+    /// `DeviceRecord.created_ms`. A device that is deleted and added again does not inherit the result.
+    #[prost(sint64, tag = "3")]
+    pub device_created_ms: i64,
+    /// The mgmtCmd and the number of the last attempt, which together identify its execInstance.
+    #[prost(string, tag = "4")]
+    pub command: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "5")]
+    pub attempt: u32,
+    /// The failed attempts since the operator's last retry.
+    #[prost(uint32, tag = "6")]
+    pub failures: u32,
+    /// The campaign's `round` when the last attempt started.
+    #[prost(uint32, tag = "7")]
+    pub round: u32,
+    #[prost(string, tag = "8")]
+    pub fault: ::prost::alloc::string::String,
+    /// The time of the last change of `state`.
+    #[prost(sint64, tag = "9")]
+    pub at_ms: i64,
+}
+/// Changes to the numbers of results. A split can separate a tally from its results, so only the sum of all tallies has a meaning.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CampaignTally {
+    #[prost(sint64, tag = "1")]
+    pub running: i64,
+    #[prost(sint64, tag = "2")]
+    pub succeeded: i64,
+    #[prost(sint64, tag = "3")]
+    pub failed: i64,
+    #[prost(sint64, tag = "4")]
+    pub skipped: i64,
+    /// Increases with every change to a result.
+    #[prost(uint64, tag = "5")]
+    pub changes: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CampaignChange {
+    #[prost(fixed64, tag = "1")]
+    pub campaign: u64,
+    /// The first slot of the shard, which has its tally. Set by the leader.
+    #[prost(fixed64, tag = "2")]
+    pub first_slot: u64,
+    #[prost(oneof = "campaign_change::Kind", tags = "3, 4, 5")]
+    pub kind: ::core::option::Option<campaign_change::Kind>,
+}
+/// Nested message and enum types in `CampaignChange`.
+pub mod campaign_change {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Kind {
+        #[prost(message, tag = "3")]
+        Replace(super::ReplaceResult),
+        /// Makes the device pending again if it has failed in an earlier round than this one.
+        #[prost(uint32, tag = "4")]
+        Retry(u32),
+        /// Deletes some of the shard's records of a campaign that no longer exists.
+        #[prost(bool, tag = "5")]
+        Forget(bool),
+    }
+}
+/// Does nothing unless the stored result is `expected`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReplaceResult {
+    #[prost(message, optional, tag = "1")]
+    pub expected: ::core::option::Option<CampaignResult>,
+    #[prost(message, optional, tag = "2")]
+    pub new: ::core::option::Option<CampaignResult>,
+}
+/// Sums the tallies from the slot of the query up to `last_slot`. The page ends earlier if its shard does.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TallyQuery {
+    #[prost(fixed64, tag = "1")]
+    pub campaign: u64,
+    #[prost(fixed64, tag = "2")]
+    pub last_slot: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TallyPage {
+    #[prost(message, optional, tag = "1")]
+    pub tally: ::core::option::Option<CampaignTally>,
+    #[prost(fixed64, tag = "2")]
+    pub last_slot: u64,
+}
+/// Includes every campaign that may have results.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CampaignIds {
+    #[prost(fixed64, repeated, tag = "1")]
+    pub ids: ::prost::alloc::vec::Vec<u64>,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum CampaignState {
+    /// A stored result has this state while its device waits for another attempt.
+    Pending = 0,
+    Running = 1,
+    Succeeded = 2,
+    Failed = 3,
+    /// The device was deleted while it had the command.
+    Skipped = 4,
+    /// Never stored.
+    UpToDate = 5,
+}
+impl CampaignState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Pending => "CAMPAIGN_STATE_PENDING",
+            Self::Running => "CAMPAIGN_STATE_RUNNING",
+            Self::Succeeded => "CAMPAIGN_STATE_SUCCEEDED",
+            Self::Failed => "CAMPAIGN_STATE_FAILED",
+            Self::Skipped => "CAMPAIGN_STATE_SKIPPED",
+            Self::UpToDate => "CAMPAIGN_STATE_UP_TO_DATE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "CAMPAIGN_STATE_PENDING" => Some(Self::Pending),
+            "CAMPAIGN_STATE_RUNNING" => Some(Self::Running),
+            "CAMPAIGN_STATE_SUCCEEDED" => Some(Self::Succeeded),
+            "CAMPAIGN_STATE_FAILED" => Some(Self::Failed),
+            "CAMPAIGN_STATE_SKIPPED" => Some(Self::Skipped),
+            "CAMPAIGN_STATE_UP_TO_DATE" => Some(Self::UpToDate),
+            _ => None,
+        }
+    }
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeviceValue {
     #[prost(string, tag = "1")]
@@ -2542,6 +2704,9 @@ pub struct DeviceRecord {
     /// The keys in `reported` whose values are JSON strings that look like numbers.
     #[prost(string, repeated, tag = "22")]
     pub reported_texts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The last two stored contacts were hours apart.
+    #[prost(bool, tag = "40")]
+    pub connects_rarely: bool,
 }
 /// The names with which a device authenticates, besides its own. Each has a `LoginPointer`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2607,13 +2772,15 @@ pub struct Preset {
     #[prost(message, repeated, tag = "4")]
     pub values: ::prost::alloc::vec::Vec<DeviceValue>,
 }
-/// `version` changes whenever a preset does.
+/// `version` changes whenever a preset does. Every response also has the open campaigns, which are not stored here.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Presets {
     #[prost(sint64, tag = "1")]
     pub version: i64,
     #[prost(message, repeated, tag = "2")]
     pub presets: ::prost::alloc::vec::Vec<Preset>,
+    #[prost(message, repeated, tag = "40")]
+    pub campaigns: ::prost::alloc::vec::Vec<Rollout>,
 }
 /// Who asks for a change, and from where.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2669,7 +2836,7 @@ pub struct RegistryOperation {
     pub name: ::prost::alloc::string::String,
     #[prost(
         oneof = "registry_operation::Kind",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 40"
     )]
     pub kind: ::core::option::Option<registry_operation::Kind>,
 }
@@ -2719,11 +2886,13 @@ pub mod registry_operation {
         /// The record from a backup, for a device that was deleted since. Requires the feature `merging-restore`.
         #[prost(message, tag = "19")]
         Restore(::prost::alloc::boxed::Box<super::DeviceRecord>),
-        /// These two require the feature `fleet-operations`.
+        /// These require the feature `fleet-operations`.
         #[prost(message, tag = "20")]
         EditPreset(super::EditPreset),
         #[prost(message, tag = "21")]
         History(super::DeviceHistory),
+        #[prost(message, tag = "40")]
+        Campaign(::prost::alloc::boxed::Box<super::CampaignChange>),
     }
 }
 /// The leader replaces `plain` with `sealed` before the operation enters the log.
@@ -2840,6 +3009,9 @@ pub struct DeviceReport {
     /// `fleet-operations`.
     #[prost(string, repeated, tag = "8")]
     pub outdated: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The leader removes this field before the operation enters the log.
+    #[prost(enumeration = "SessionKind", tag = "40")]
+    pub session: i32,
 }
 /// `texts` becomes `DeviceRecord.reported_texts`.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2915,6 +3087,9 @@ pub struct RegistryResult {
     /// For `report`. The leader adds it to the response.
     #[prost(message, repeated, tag = "7")]
     pub desired: ::prost::alloc::vec::Vec<DesiredValues>,
+    /// Likewise: a `DeviceState` with the command of a campaign that the session must send.
+    #[prost(bytes = "bytes", tag = "40")]
+    pub campaign_command: ::prost::bytes::Bytes,
 }
 /// The values that one preset gives a device. `preset` is empty for the device's own values.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2997,7 +3172,7 @@ pub struct RegistryEntry {
 pub struct RegistryQuery {
     #[prost(fixed64, tag = "1")]
     pub slot: u64,
-    #[prost(oneof = "registry_query::Kind", tags = "2, 3, 4, 9, 5, 6, 7, 8")]
+    #[prost(oneof = "registry_query::Kind", tags = "2, 3, 4, 9, 5, 6, 7, 8, 40, 41, 42")]
     pub kind: ::core::option::Option<registry_query::Kind>,
 }
 /// Nested message and enum types in `RegistryQuery`.
@@ -3025,12 +3200,20 @@ pub mod registry_query {
         Audit(super::AuditSearch),
         #[prost(message, tag = "8")]
         Presence(super::PresenceReport),
+        /// The name of a campaign. Response: `rollout`.
+        #[prost(string, tag = "40")]
+        Rollout(::prost::alloc::string::String),
+        #[prost(message, tag = "41")]
+        Tally(super::TallyQuery),
+        /// Response: `campaign_ids`.
+        #[prost(bool, tag = "42")]
+        CampaignIds(bool),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RegistryResponse {
     /// Unset if nothing was found.
-    #[prost(oneof = "registry_response::Kind", tags = "1, 2, 3, 4, 5, 6, 7")]
+    #[prost(oneof = "registry_response::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 40, 41, 42")]
     pub kind: ::core::option::Option<registry_response::Kind>,
 }
 /// Nested message and enum types in `RegistryResponse`.
@@ -3053,6 +3236,12 @@ pub mod registry_response {
         /// The epoch of the edge's reports. If it has changed, the leader needs the edge's whole state.
         #[prost(fixed64, tag = "7")]
         Presence(u64),
+        #[prost(message, tag = "40")]
+        Rollout(super::Rollout),
+        #[prost(message, tag = "41")]
+        Tally(super::TallyPage),
+        #[prost(message, tag = "42")]
+        CampaignIds(super::CampaignIds),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3111,6 +3300,9 @@ pub struct DeviceView {
     /// Only in the response for one device.
     #[prost(message, repeated, tag = "5")]
     pub history: ::prost::alloc::vec::Vec<DeviceEvent>,
+    /// The device's state in its campaigns; in a search, only in those that the selector names.
+    #[prost(message, repeated, tag = "40")]
+    pub campaigns: ::prost::alloc::vec::Vec<CampaignResult>,
 }
 /// Searches in the order of slots and names, from `RegistryQuery.slot` and the name `from` in it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3172,6 +3364,9 @@ pub struct AuditSearch {
     pub actor: ::prost::alloc::string::String,
     #[prost(uint32, tag = "5")]
     pub limit: u32,
+    /// The addresses of the campaigns that have sent `device` a command. Their changes count as changes to the device.
+    #[prost(string, repeated, tag = "40")]
+    pub campaigns: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The records are complete from `since_ms` on. `last_slot` is the shard's.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3290,6 +3485,42 @@ impl PutMode {
             "PUT_MODE_IMPORT" => Some(Self::Import),
             "PUT_MODE_IMPORT_ROTATING" => Some(Self::ImportRotating),
             "PUT_MODE_ADD" => Some(Self::Add),
+            _ => None,
+        }
+    }
+}
+/// Tells the leader whether a report may start the command of a campaign.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum SessionKind {
+    /// An edge of release 0.4.0, which finds the command only in the device's next session.
+    Unspecified = 0,
+    Ordinary = 1,
+    /// A session with a device that cannot be woken.
+    Sleeping = 2,
+    /// The edge will not send a command to the device now.
+    None = 3,
+}
+impl SessionKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "SESSION_KIND_UNSPECIFIED",
+            Self::Ordinary => "SESSION_KIND_ORDINARY",
+            Self::Sleeping => "SESSION_KIND_SLEEPING",
+            Self::None => "SESSION_KIND_NONE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "SESSION_KIND_UNSPECIFIED" => Some(Self::Unspecified),
+            "SESSION_KIND_ORDINARY" => Some(Self::Ordinary),
+            "SESSION_KIND_SLEEPING" => Some(Self::Sleeping),
+            "SESSION_KIND_NONE" => Some(Self::None),
             _ => None,
         }
     }

@@ -14,6 +14,9 @@ pub use crate::failover::{
 pub use crate::observe::messages::ReserveMemory;
 pub use crate::registry::{
     access::device_access,
+    campaigns::{
+        campaign_command, campaign_ids, campaign_rollout, campaign_tally, count_in_slots, list_in_slots,
+    },
     changes::{edit_preset, find_preset},
     import::{can_keep_block, restore_device},
     wide::{WideChange, change_all, check_selector, preview},

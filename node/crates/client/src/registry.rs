@@ -2,9 +2,10 @@
 //!
 //! This file has the lookups of single devices, and the writes that everything else is made of. `changes` has what an
 //! operator does to a device or a preset, `import` adds devices, `search` reads all shards, and `wide` previews and applies changes
-//! by selector.
+//! by selector. `campaigns` has the queries of the nodes about campaigns.
 
 pub(crate) mod access;
+pub(crate) mod campaigns;
 pub(crate) mod changes;
 pub(crate) mod import;
 mod search;

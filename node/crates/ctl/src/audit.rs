@@ -59,6 +59,7 @@ pub(crate) async fn run(
         device: device.unwrap_or_default(),
         actor: actor.unwrap_or_default(),
         limit,
+        ..AuditFilter::default()
     };
     let (records, next) = registry.audit(filter).await.map_err(failed)?;
     let next = next.and_then(show::time);

@@ -1,5 +1,7 @@
 //! `banyan ctl campaign`: executes a command on many devices.
 
+mod summary;
+mod switch;
 mod targets;
 
 use crate::{
@@ -10,16 +12,20 @@ use crate::{
     table::table,
     tree::{Tree, missing},
 };
-use banyan_model::{Body, Method, Path, Representation, ResourceType, Value, value::Element};
-use banyan_registry::times;
+use banyan_model::{Body, Method, Path, Representation, ResourceType, Value};
+use banyan_registry::{
+    campaign::{
+        SEARCH_STRING, collection,
+        elements::{self, element},
+    },
+    times,
+};
 use clap::{Args, Subcommand, value_parser};
 use futures_util::{StreamExt, TryStreamExt, future::ready, stream};
-use serde::Serialize;
 use serde_json::json;
+use summary::Summary;
 use targets::Targets;
 
-const NAMESPACE: &str = "urn:banyan:campaign";
-const SEARCH_STRING: &str = "banyan:campaign";
 /// Number of campaigns that `list` reads concurrently.
 const READS_MAX: usize = 32;
 
@@ -29,12 +35,16 @@ pub(crate) enum Command {
     ///
     /// Example: banyan ctl campaign start firmware-2 --where model=HG-1 --expect firmware=2.0 --command download url=http://files.example.com/2.0
     Start(Box<Start>),
-    /// Show a campaign's progress and its most recent failures
+    /// Show a campaign's progress and some of its failures
     Show(CampaignName),
     /// Pause a campaign: stop sending the command to more devices
     Pause(CampaignName),
-    /// Resume a paused campaign
+    /// Resume a paused campaign, or continue a stopped one without its failed devices
     Resume(CampaignName),
+    /// Send the command again to the devices that have failed, and continue the campaign
+    ///
+    /// Example: banyan ctl campaign retry firmware-2 --where region=north
+    Retry(switch::Retry),
     /// List all campaigns
     List(NodeArguments),
     /// Delete a finished or paused campaign
@@ -74,7 +84,7 @@ pub(crate) struct Start {
     /// Stages as percentages of the devices; each stage starts when the previous one has succeeded
     #[arg(long, value_delimiter = ',', default_value = "1,10,100", value_name = "PERCENT", value_parser = value_parser!(u32).range(1..=100))]
     stages: Vec<u32>,
-    /// Maximum number of devices that execute the command concurrently
+    /// Maximum number of devices that execute the command concurrently; devices that cannot be woken can exceed it
     #[arg(long, default_value_t = 50, value_name = "DEVICES", value_parser = value_parser!(u32).range(..=1_000))]
     at_once: u32,
     /// Stop the campaign when the failure rate exceeds this percentage
@@ -99,8 +109,9 @@ pub(crate) async fn run(command: Command, output: Output) -> Result<(), CtlError
     match command {
         Command::Start(start) => begin(*start, output).await,
         Command::Show(CampaignName { name, node }) => show(&Tree::open(&node).await?, &name, output).await,
-        Command::Pause(named) => switch(named, "paused", output).await,
-        Command::Resume(named) => switch(named, "running", output).await,
+        Command::Pause(named) => switch::pause(named, output).await,
+        Command::Resume(named) => switch::resume(named, output).await,
+        Command::Retry(retry) => switch::retry(retry, output).await,
         Command::List(node) => list(&Tree::open(&node).await?, output).await,
         Command::Delete(CampaignName { name, node }) => {
             delete(&Tree::open(&node).await?, &name, output).await
@@ -130,7 +141,11 @@ async fn begin(start: Start, output: Output) -> Result<(), CtlError> {
             devices.push(("group", tree.scl.address(&group)));
             Targets::of_group(&tree, &group).await?
         }
-        None => Targets::of_selector(&registry, &start.conditions, start.review).await?,
+        None => {
+            let mut targets = Targets::of_selector(&registry, &start.conditions, start.review).await?;
+            targets.warn_of_overlaps(&registry, &start.conditions).await?;
+            targets
+        }
     };
     if start.review.force {
         devices.push(("force", "true".to_owned()));
@@ -165,7 +180,7 @@ async fn begin(start: Start, output: Output) -> Result<(), CtlError> {
     campaign.set("id", Value::Text(start.name.clone()));
     campaign.set("moID", Value::Text("campaign".to_owned()));
     campaign.set("searchStrings", Value::List(vec![SEARCH_STRING.to_owned()]));
-    campaign.set("##other", Value::Any(Element { children, ..Element::default() }));
+    elements::set(&mut campaign, children);
     tree.ask(Method::Create, &collection(), Body::Representation(campaign)).await?;
     output.print(json!({ "campaign": start.name, "matches": targets.preview.matches }), || {
         format!("started; to see the progress, run: banyan ctl campaign show {}\n", start.name)
@@ -174,19 +189,7 @@ async fn begin(start: Start, output: Output) -> Result<(), CtlError> {
 
 async fn show(tree: &Tree, name: &str, output: Output) -> Result<(), CtlError> {
     let summary = Summary::read(tree, name).await?.ok_or_else(|| missing(&path(name)))?;
-    output.print(json!(summary), || {
-        let Summary { state, devices, begun, running, succeeded, failed, unreached, why, .. } = &summary;
-        let why = if why.is_empty() { String::new() } else { format!(": {why}") };
-        let others = [(summary.skipped, "skipped"), (summary.up_to_date, "already up to date")];
-        let others: String =
-            others.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("{count} {what}, ")).collect();
-        let failures = summary.failures.iter().map(|failure| format!("  {failure}\n"));
-        let lines: String = failures.chain(summary.skips.iter().map(|skip| format!("  skipped {skip}\n"))).collect();
-        format!(
-            "{state}{why}\n{begun} of {devices} devices: {succeeded} succeeded, {failed} failed, {unreached} not reached, \
-             {others}{running} running\n{lines}"
-        )
-    })
+    output.print(json!(summary), || summary.to_string())
 }
 
 async fn list(tree: &Tree, output: Output) -> Result<(), CtlError> {
@@ -201,10 +204,11 @@ async fn list(tree: &Tree, output: Output) -> Result<(), CtlError> {
         summaries.try_filter_map(|summary| ready(Ok(summary))).try_collect().await?;
     output.print(json!({ "campaigns": campaigns }), || {
         let row = |of: &Summary| {
-            let counts = [of.devices, of.succeeded, of.failed, of.unreached].map(|count| count.to_string());
+            let counts = [of.devices, of.succeeded, of.failed, of.unreached, of.pending]
+                .map(|count| count.to_string());
             [of.campaign.clone(), of.state.clone()].into_iter().chain(counts).collect()
         };
-        let header = ["CAMPAIGN", "STATE", "DEVICES", "SUCCEEDED", "FAILED", "UNREACHED"];
+        let header = ["CAMPAIGN", "STATE", "DEVICES", "SUCCEEDED", "FAILED", "UNREACHED", "PENDING"];
         table(&header, campaigns.iter().map(row).collect())
     })
 }
@@ -221,88 +225,6 @@ async fn delete(tree: &Tree, name: &str, output: Output) -> Result<(), CtlError>
     output.print(json!({ "campaign": name, "state": "deleted" }), || "deleted\n".to_owned())
 }
 
-/// The state and progress of a campaign.
-#[derive(Serialize)]
-struct Summary {
-    campaign: String,
-    state: String,
-    devices: u64,
-    begun: u64,
-    running: usize,
-    succeeded: u64,
-    failed: u64,
-    unreached: u64,
-    skipped: u64,
-    up_to_date: u64,
-    why: String,
-    failures: Vec<String>,
-    skips: Vec<String>,
-}
-
-impl Summary {
-    /// Returns `None` if no campaign has this name.
-    async fn read(tree: &Tree, name: &str) -> Result<Option<Summary>, CtlError> {
-        let is_campaign = |object: &Representation| matches!(object.get("searchStrings"), Some(Value::List(all)) if all.iter().any(|one| one == SEARCH_STRING));
-        let Some(campaign) = tree.retrieve(&path(name)).await?.filter(is_campaign) else { return Ok(None) };
-        let progress = tree.retrieve(&path(name).child("progress")).await?;
-        let elements = progress.as_ref().map(Representation::elements).unwrap_or_default();
-        let text = |name| texts(elements, name).pop().unwrap_or_default();
-        let count = |name| text(name).parse().unwrap_or_default();
-        let state = match text("end") {
-            end if !end.is_empty() => end,
-            _ if texts(campaign.elements(), "state") == ["paused"] => "paused".to_owned(),
-            _ => "running".to_owned(),
-        };
-        Ok(Some(Summary {
-            campaign: name.to_owned(),
-            state,
-            devices: count("devices"),
-            begun: count("begun"),
-            running: text("running").split_whitespace().count(),
-            succeeded: count("succeeded"),
-            failed: count("failed"),
-            unreached: count("unreached"),
-            skipped: count("skipped"),
-            up_to_date: count("upToDate"),
-            why: text("why"),
-            failures: texts(elements, "failure"),
-            skips: texts(elements, "skip"),
-        }))
-    }
-}
-
-fn texts(elements: &[Element], name: &str) -> Vec<String> {
-    elements.iter().filter(|element| element.name == name).map(|element| element.text.clone()).collect()
-}
-
-async fn switch(campaign_name: CampaignName, state: &str, output: Output) -> Result<(), CtlError> {
-    let tree = Tree::open(&campaign_name.node).await?;
-    let at = path(&campaign_name.name);
-    let summary = Summary::read(&tree, &campaign_name.name).await?;
-    if state == "running" && summary.is_some_and(|summary| summary.state == "stopped") {
-        let why =
-            "a stopped campaign cannot be resumed; remove the cause of its failures, and start a new one";
-        return Err(CtlError::NotPlaced(why.to_owned()));
-    }
-    let mut campaign = tree.retrieve(&at).await?.ok_or_else(|| missing(&at))?;
-    let others = campaign.elements().iter().filter(|element| element.name != "state").cloned();
-    let children = others.chain([element(("state", state.to_owned()))]).collect();
-    campaign.set("##other", Value::Any(Element { children, ..Element::default() }));
-    let writable_attributes =
-        ["expirationTime", "accessRightID", "searchStrings", "contentType", "description", "##other"];
-    campaign.attributes.retain(|(name, _)| writable_attributes.contains(name));
-    tree.ask(Method::Update, &at, Body::Representation(campaign)).await?;
-    output.print(json!({ "campaign": campaign_name.name, "state": state }), || format!("{state}\n"))
-}
-
-fn collection() -> Path {
-    Path::scl_base().child("scls").child("mgmtObjs")
-}
-
 fn path(name: &str) -> Path {
     collection().child(name)
-}
-
-fn element((name, text): (&str, String)) -> Element {
-    Element { namespace: NAMESPACE.to_owned(), name: name.to_owned(), text, ..Element::default() }
 }

@@ -416,6 +416,10 @@ impl Devices {
         if !open.presets.has_started() && work.is_described() {
             let description = work.objects();
             work.ensure(self.results.start_presets(&open.device, &description, &mut open.presets).await);
+            let command = open.presets.command.take();
+            if let Some(command) = command.and_then(|command| commands::add(&mut state.commands, command)) {
+                banyan_management::internal::add_command(work, command);
+            }
         }
         loop {
             let next = match work.next_step() {

@@ -333,7 +333,13 @@ impl Devices {
                         Err(tables) => internal::list_instances(&mut open.session, tables),
                     }
                 }
-                Step::End => return self.end_session(scl, open).await,
+                Step::End => {
+                    let command = open.presets.command.take();
+                    match command.and_then(|command| commands::add(&mut open.state.commands, command)) {
+                        Some(command) => internal::send_command(&mut open.session, command),
+                        None => return self.end_session(scl, open).await,
+                    }
+                }
             }
         }
     }

@@ -1,6 +1,10 @@
 //! Items for the other crates of this workspace. The compatibility promise does not cover them.
 
-use crate::cwmp::{Session, Step};
+use crate::{
+    common::Command,
+    cwmp::{Session, Step},
+    dm::Work,
+};
 
 /// Continues a session after [`Step::End`] with the queries for the instances of these tables.
 pub fn list_instances(session: &mut Session, tables: Vec<String>) -> Step {
@@ -10,4 +14,14 @@ pub fn list_instances(session: &mut Session, tables: Vec<String>) -> Step {
 /// Returns the instance numbers of a table; `None` if it was not queried, and `Some(None)` if the device has not listed it.
 pub fn instances<'a>(session: &'a Session, table: &str) -> Option<Option<&'a [String]>> {
     session.instances(table)
+}
+
+/// Continues a session after [`Step::End`] with one more command.
+pub fn send_command(session: &mut Session, command: Command) -> Step {
+    session.send_command(command)
+}
+
+/// Adds a command to the work of an OMA DM session.
+pub fn add_command(work: &mut Work, command: Command) {
+    work.add_command(command);
 }

@@ -36,8 +36,12 @@ impl Devices {
         let serve = |shard| self.serve(shard, stopping.clone());
         let on_panic = |panic| tracing::error!(%panic, "device management task panicked");
         let each = self.shards.run_each(stopping.clone(), serve, on_panic);
-        let campaigns = campaign::run(self.shards.clone(), self.router.clone(), stopping.clone());
-        tokio::join!(each, campaigns, records::run(self.router.clone(), stopping.clone()));
+        let campaigns = campaign::run(self.router.clone(), self.edges.clone(), stopping.clone());
+        tokio::join!(
+            each,
+            campaigns,
+            records::run(self.router.clone(), self.edges.clone(), stopping.clone())
+        );
     }
 
     /// Runs the device tasks of one shard until this node releases its replica.

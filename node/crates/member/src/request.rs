@@ -51,7 +51,7 @@ pub use call::{Exchange, OutboundClient};
 pub use config::{Config, ConfigError};
 pub(crate) use deferred::tolerated;
 pub use observe::TooManyObservers;
-pub(crate) use registry::{Failure as RegistryFailure, SubscriberAccess};
+pub(crate) use registry::{Failure as RegistryFailure, SubscriberAccess, has_sealed};
 pub use revocation::CheckedPage;
 pub use rights::RightsCache;
 pub use saf::ForwardOutcome;
@@ -402,6 +402,11 @@ impl RequestRouter {
         }
         let routed = self.with_device_action(self.with_mandatory_lists(routed));
         let Some(open) = self.open(routed, kind) else { return };
+        self.seal_arguments(open, RequestRouter::write_in_steps);
+    }
+
+    /// Executes a write with the steps that its kind needs.
+    fn write_in_steps(&self, open: OpenRequest) {
         if members::names_members(&open.request) {
             return self.write_group(open);
         }

@@ -4,6 +4,7 @@
 //! nothing either, so the leader can skip the log for it.
 
 mod access;
+mod campaign;
 mod details;
 mod preset;
 mod put;
@@ -36,6 +37,7 @@ pub fn slot(operation: &v1::RegistryOperation) -> Slot {
     match &operation.kind {
         _ if is_for_preset(operation) => records::presets_slot(),
         Some(Kind::Adopted(slots)) => Slot(slots.first),
+        Some(Kind::Campaign(change)) if operation.name.is_empty() => Slot(change.first_slot),
         _ => device::slot(&operation.name),
     }
 }
@@ -52,7 +54,7 @@ pub fn needs_fleet_operations(operation: &v1::RegistryOperation) -> bool {
         Some(Kind::Put(put)) => put.keeps_block || !put.removed_logins.is_empty(),
         Some(Kind::PutPreset(preset)) => has_wildcard(&preset.values),
         Some(Kind::Set(edit)) => has_wildcard(&edit.set),
-        kind => matches!(kind, Some(Kind::EditPreset(_) | Kind::History(_))),
+        kind => matches!(kind, Some(Kind::EditPreset(_) | Kind::History(_) | Kind::Campaign(_))),
     }
 }
 
@@ -201,6 +203,7 @@ impl<'a, V: TreeView> Context<'a, V> {
             Kind::PutPreset(preset) => self.put_preset(preset),
             Kind::EditPreset(edit) => self.edit_preset(name, edit),
             Kind::History(history) => self.store_history(name, &history),
+            Kind::Campaign(change) => self.change_campaign(name, *change),
             Kind::DeletePreset(_) => self.replace_preset(name, None),
             Kind::Decided(result) => Ok(result),
         }

@@ -84,7 +84,7 @@ impl<'a> Collector<'a> {
 
     /// Adds a record if it matches. A response ends only between two milliseconds, so that a time is a cursor.
     pub fn visit(&mut self, mut record: v1::AuditRecord) -> ControlFlow<()> {
-        let v1::AuditSearch { device, actor, limit, .. } = self.search;
+        let v1::AuditSearch { device, actor, limit, campaigns, .. } = self.search;
         let is_full =
             self.changes.len() >= (*limit).clamp(1, LIMIT_MAX) as usize || self.scanned >= SCANNED_MAX;
         if is_full && record.at_ms < self.last_ms {
@@ -96,7 +96,9 @@ impl<'a> Collector<'a> {
             record.devices.retain(|name| name == device);
         }
         let is_by_actor = actor.is_empty() || record.actor.as_ref().is_some_and(|known| known.name == *actor);
-        if is_by_actor && (device.is_empty() || !record.devices.is_empty()) {
+        if is_by_actor
+            && (device.is_empty() || !record.devices.is_empty() || campaigns.contains(&record.target))
+        {
             record.device_count = record.devices.len() as u64;
             record.devices.truncate(DEVICES_SHOWN);
             self.changes.insert(record.id);

@@ -6,6 +6,7 @@
 //! - [`Selector`]: the conditions of `--where`; [`wide`] has the outcome of a change by selector
 //! - [`presets`]: the desired values of a device, with their templates and [`wildcards`]; [`documents`] has their form for MQTT,
 //!   and [`profile`] the settings for LwM2M
+//! - [`campaign`]: which devices get the command of a campaign, and their results
 //! - [`history`]: a device's connections, rejections and command results
 //! - [`records`]: the stored tables; [`apply`] changes them, and [`search`] and [`audit`] read them
 //! - [`import`]: device files
@@ -16,6 +17,7 @@
 
 pub mod apply;
 pub mod audit;
+pub mod campaign;
 pub mod commands;
 pub mod device;
 pub mod documents;

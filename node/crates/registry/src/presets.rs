@@ -31,7 +31,7 @@ pub struct Presets {
 impl TryFrom<v1::Presets> for Presets {
     type Error = String;
 
-    fn try_from(v1::Presets { version, presets }: v1::Presets) -> Result<Presets, String> {
+    fn try_from(v1::Presets { version, presets, .. }: v1::Presets) -> Result<Presets, String> {
         let parse =
             |preset: v1::Preset| Selector::parse(&preset.conditions).map(|selector| (preset, selector));
         Ok(Presets { version, presets: presets.into_iter().map(parse).collect::<Result<_, _>>()? })

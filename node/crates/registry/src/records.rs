@@ -11,6 +11,9 @@
 //! | `v` | 0 | sclBase | | `Presets`, with only the version |
 //! | `a` | time | the first change | ID | `AuditRecord` |
 //! | `b` | 0 | the shard's first slot | | `AdoptedSlots` |
+//! | `c` | ID of a campaign | the device | name | `CampaignResult` |
+//! | `r`, `f` | ID of a campaign | the device | name | none; the indexes of running and of failed devices |
+//! | `y` | ID of a campaign | the shard's first slot | | `CampaignTally` |
 //!
 //! The records are not resources, so no request to the tree can read or change them.
 
@@ -35,6 +38,10 @@ const PRESETS: u8 = b'p';
 const PRESETS_VERSION: u8 = b'v';
 pub(crate) const AUDIT: u8 = b'a';
 const ADOPTED: u8 = b'b';
+pub(crate) const RESULTS: u8 = b'c';
+pub(crate) const RUNNING: u8 = b'r';
+pub(crate) const FAILED: u8 = b'f';
+pub(crate) const TALLIES: u8 = b'y';
 
 pub(crate) fn device_key(name: &str) -> Key {
     Key::registry(DEVICES, 0, device::slot(name), name.as_bytes())

@@ -4,7 +4,9 @@
 //! the others, so the cost follows the shortest list. A selector without such a condition reads every record.
 
 use crate::{
-    Selector, device,
+    Selector,
+    campaign::{self, Rollout},
+    device,
     history::{self, EventKind, PROBLEM},
     presets::{self, Presets},
     records::{self, DEVICES, TERMS},
@@ -60,24 +62,33 @@ impl From<Position> for v1::DevicePosition {
     }
 }
 
-/// Returns the next records that may match, and the position of the next step; `None` at the end of the shard.
+/// Returns the next records that may match, and the position of the next step; `None` at the end of the shard. `campaigns` are
+/// those that the selector names.
 ///
 /// # Errors
 /// The state cannot be read.
 pub fn step<V: TreeView>(
     view: &V,
     selector: &Selector,
+    campaigns: &[Rollout],
     from: Position,
 ) -> Result<(Vec<v1::DeviceRecord>, Option<Position>), V::Error> {
     if let Some((_, name)) = selector.equalities().find(|(key, _)| *key == "name") {
         let is_ahead = Position::new(device::slot(name), name.to_owned()) >= from;
         return Ok((records::device(view, name)?.into_iter().filter(|_| is_ahead).collect(), None));
     }
-    let is_indexed =
-        |(key, value): &(&str, &str)| !key.contains(':') && (*key != STATE || *value == "blocked");
-    let list =
-        |(key, value)| IndexList { term: records::term(key, value), ahead: VecDeque::new(), is_done: false };
-    let mut lists: Vec<IndexList> = selector.equalities().filter(is_indexed).map(list).collect();
+    let list = |(key, value): (&str, &str)| {
+        let (table, rank) = match key.strip_prefix(campaign::KEY_PREFIX) {
+            Some(name) => (
+                campaign::results::index_of(campaign::parse_state(value).ok()?)?,
+                campaigns.iter().find(|rollout| rollout.name() == name)?.id().0,
+            ),
+            None if key.contains(':') || key == STATE && value != "blocked" => return None,
+            None => (TERMS, records::term(key, value)),
+        };
+        Some(IndexList { table, rank, ahead: VecDeque::new(), is_done: false })
+    };
+    let mut lists: Vec<IndexList> = selector.equalities().filter_map(list).collect();
     if lists.is_empty() {
         let found: Vec<v1::DeviceRecord> = records::first(view, &from.range(DEVICES, 0), STEP)?;
         let next = found.last().filter(|_| found.len() == STEP).map(|last| Position::after(&last.name));
@@ -104,7 +115,8 @@ pub fn step<V: TreeView>(
 
 /// The devices that have one value.
 struct IndexList {
-    term: u64,
+    table: u8,
+    rank: u64,
     ahead: VecDeque<Position>,
     is_done: bool,
 }
@@ -117,7 +129,7 @@ impl IndexList {
         }
         if self.ahead.is_empty() && !self.is_done {
             let mut result = Ok(());
-            view.scan(&from.range(TERMS, self.term), false, &mut |key, _| {
+            view.scan(&from.range(self.table, self.rank), false, &mut |key, _| {
                 let position = Key::registry_parts(key).and_then(|(_, slot, name)| {
                     Some(Position::new(slot, str::from_utf8(name).ok()?.to_owned()))
                 });
@@ -146,6 +158,8 @@ pub struct Subject<'a> {
     pub presets: &'a Presets,
     /// The device's history, if it is needed.
     pub history: &'a [v1::DeviceEvent],
+    /// The device's state in the campaigns that are needed.
+    pub campaigns: &'a [v1::CampaignResult],
     /// The current time.
     pub now_ms: i64,
 }
@@ -169,6 +183,10 @@ impl<'a> Subject<'a> {
                     .find(|source| source.preset == preset)
                     .map(|source| presets::state_name(source.state()))
             }
+            None if let Some(name) = key.strip_prefix(campaign::KEY_PREFIX) => {
+                let result = self.campaigns.iter().find(|result| result.campaign == name);
+                result.map(|result| campaign::state_name(result.state()))
+            }
             None if key == PROBLEM => history::problem(self.history, self.contact_ms, self.now_ms)
                 .map(|event| EventKind::of(event).name()),
             None if key == STATE => Some(state(self.record, self.is_online, self.contact_ms)),
@@ -191,6 +209,7 @@ impl<'a> Subject<'a> {
             contact_ms: self.contact_ms,
             desired,
             history: self.history.to_vec(),
+            campaigns: self.campaigns.to_vec(),
         }
     }
 }

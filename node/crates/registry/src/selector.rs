@@ -1,6 +1,7 @@
 //! Selectors: conditions that a device must all meet.
 
 use crate::{
+    campaign::{self, KEY_PREFIX as CAMPAIGN},
     history::{EventKind, PROBLEM},
     values::{self, is_key_character},
 };
@@ -61,7 +62,11 @@ impl Selector {
     /// No device can have this key.
     pub fn key(text: &str) -> Result<String, String> {
         match text.trim() {
-            key if key == PROBLEM || key.len() > PRESET.len() && key.starts_with(PRESET) => {
+            PROBLEM => Ok(PROBLEM.to_owned()),
+            key if [PRESET, CAMPAIGN]
+                .iter()
+                .any(|prefix| key.len() > prefix.len() && key.starts_with(prefix)) =>
+            {
                 Ok(key.to_owned())
             }
             key if !key.is_empty() && key.chars().all(is_key_character) => Ok(key.to_lowercase()),
@@ -148,6 +153,9 @@ impl Condition {
             }
             PROBLEM if !is_prefix && !value.is_empty() && !problems.contains(&value) => {
                 return Err(format!("the problem is one of {}", problems.join(", ")));
+            }
+            key if key.starts_with(CAMPAIGN) && !is_prefix && !value.is_empty() => {
+                campaign::state_name(campaign::parse_state(value)?)
             }
             _ => value,
         };

@@ -1,7 +1,7 @@
 //! Devices, presets and audit records as JSON and CSV, for `banyan ctl` and the HTTP API. No secret is shown.
 
 use crate::{
-    Protocol, device,
+    Protocol, campaign, device,
     history::{self, EventKind},
     presets, search,
     values::{self, FACTS},
@@ -34,7 +34,17 @@ pub fn device(view: &v1::DeviceView) -> Value {
     for fact in FACTS {
         device[fact] = json!(values::get(&record.facts, fact).unwrap_or_default());
     }
+    if !view.campaigns.is_empty() {
+        device["campaigns"] = view.campaigns.iter().map(campaign_result).collect();
+    }
     device
+}
+
+fn campaign_result(result: &v1::CampaignResult) -> Value {
+    json!({
+        "campaign": result.campaign, "state": campaign::state_name(result.state()), "fault": result.fault,
+        "since": time(result.at_ms),
+    })
 }
 
 /// Returns a device with its credentials' names, its desired and reported values, and its history.

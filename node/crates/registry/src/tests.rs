@@ -1,5 +1,6 @@
 //! Tests of the state machine, the search and the presets, on a shard in memory.
 
+mod campaigns;
 mod corrections;
 mod in_sync;
 
@@ -82,7 +83,7 @@ impl Shard {
         let mut names = Vec::new();
         let mut from = Some(Position::new(Slot(0), String::new()));
         while let Some(position) = from {
-            let (found, next) = search::step(&self.memory, &selector, position).unwrap();
+            let (found, next) = search::step(&self.memory, &selector, &[], position).unwrap();
             names.extend(found.into_iter().map(|record| record.name));
             from = next;
         }
@@ -117,7 +118,12 @@ fn presets(all: &[(&str, &[&str], u32, &[&str])]) -> Presets {
         percent: *percent,
         values: words.iter().map(|word| values::parse(word).unwrap()).collect(),
     };
-    Presets::try_from(v1::Presets { version: 1, presets: all.iter().map(preset).collect() }).unwrap()
+    Presets::try_from(v1::Presets {
+        version: 1,
+        presets: all.iter().map(preset).collect(),
+        ..Default::default()
+    })
+    .unwrap()
 }
 
 fn record(name: &str, protocol: Protocol) -> v1::DeviceRecord {

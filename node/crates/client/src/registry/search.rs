@@ -11,7 +11,7 @@ use prost::Message;
 use std::{cmp::Reverse, collections::BTreeMap};
 
 /// Maximum number of shards that one search reads concurrently.
-const SHARDS_MAX: usize = 16;
+pub(super) const SHARDS_MAX: usize = 16;
 /// Number of devices that the status of a preset names.
 const REJECTIONS_SHOWN: usize = 10;
 
@@ -74,11 +74,21 @@ impl Registry {
         after: Option<&str>,
         limit: usize,
     ) -> Result<DeviceList, RegistryError> {
+        self.list_until(search, position(after)?, Slot(u64::MAX), limit).await
+    }
+
+    pub(super) async fn list_until(
+        &self,
+        search: &Search,
+        start: v1::DevicePosition,
+        end: Slot,
+        limit: usize,
+    ) -> Result<DeviceList, RegistryError> {
         self.check_in_use()?;
-        let message = search.message()?;
+        let message = v1::DeviceSearch { last_slot: end.0, ..search.message()? };
         let mut list = DeviceList::default();
-        let mut next = Some(position(after)?);
-        while let Some(from) = next.take_if(|_| list.devices.len() < limit) {
+        let mut next = Some(start);
+        while let Some(from) = next.take_if(|from| from.slot <= end.0 && list.devices.len() < limit) {
             let limit = u32::try_from(limit - list.devices.len()).unwrap_or(u32::MAX);
             let page = self.page(v1::DeviceSearch { limit, ..message.clone() }, from).await?;
             list.devices.extend(page.devices);
@@ -99,6 +109,16 @@ impl Registry {
         after: Option<&str>,
         keys: &[String],
     ) -> Result<DeviceList, RegistryError> {
+        self.count_until(search, position(after)?, Slot(u64::MAX), keys).await
+    }
+
+    pub(super) async fn count_until(
+        &self,
+        search: &Search,
+        start: v1::DevicePosition,
+        end: Slot,
+        keys: &[String],
+    ) -> Result<DeviceList, RegistryError> {
         self.check_in_use()?;
         let key = |key: &String| {
             Selector::key(key).map_err(|why| RegistryError::Rejected(format!("{key:?}: {why}")))
@@ -107,8 +127,8 @@ impl Registry {
             count_by: keys.iter().map(key).collect::<Result<_, _>>()?,
             ..search.message()?
         };
-        let start = position(after)?;
         let count = |(first, last): (Slot, Slot)| {
+            let last = last.min(end);
             let message = v1::DeviceSearch { last_slot: last.0, ..message.clone() };
             let first = v1::DevicePosition { slot: first.0, name: String::new() };
             let mut next = Some(if first.slot > start.slot { first } else { start.clone() });
@@ -191,6 +211,9 @@ impl Registry {
         mut filter: AuditFilter,
     ) -> Result<(Vec<v1::AuditRecord>, Option<i64>), RegistryError> {
         self.check_in_use()?;
+        if !filter.device.is_empty() {
+            filter.campaigns = self.campaigns_of(&filter.device).await?;
+        }
         let mut changes = Vec::new();
         loop {
             let shards = stream::iter(self.ranges()).map(|range| self.audit_pages(&filter, range));
@@ -233,7 +256,7 @@ impl Registry {
     }
 
     /// Returns the first and the last slot of each shard.
-    fn ranges(&self) -> Vec<(Slot, Slot)> {
+    pub(super) fn ranges(&self) -> Vec<(Slot, Slot)> {
         let map = self.client.state().map();
         map.iter().flat_map(|map| &map.shards.shards).map(|shard| (shard.first, shard.last)).collect()
     }

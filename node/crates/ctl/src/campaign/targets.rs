@@ -11,8 +11,8 @@ use banyan_client::{
     registry::{Registry, Search},
 };
 use banyan_model::{Path, group};
-use banyan_proto::v1::DeviceRecord;
-use banyan_registry::{Protocol, Selector, commands::is_built_in, device, wide::Preview};
+use banyan_proto::v1::{CampaignState, DeviceRecord};
+use banyan_registry::{Protocol, Selector, campaign, commands::is_built_in, device, wide::Preview};
 
 /// Number of a group's members that a preview names.
 const EXAMPLES_MAX: usize = 5;
@@ -52,6 +52,32 @@ impl Targets {
             return Err(CtlError::NotPlaced(why.to_owned()));
         }
         Ok(Targets { examples: preview.examples.iter().map(device::path).collect(), preview, warnings })
+    }
+
+    /// Adds a warning for each open campaign whose command some of the devices have yet to complete.
+    pub(super) async fn warn_of_overlaps(
+        &mut self,
+        registry: &Registry,
+        conditions: &[String],
+    ) -> Result<(), CtlError> {
+        for other in registry.presets(0).await.map_err(failed)?.campaigns {
+            let key = format!("{}{}", campaign::KEY_PREFIX, other.name);
+            let counts =
+                registry.count(&Search::for_campaign(conditions), None, &[key]).await.map_err(failed)?.counts;
+            let unfinished = [CampaignState::Pending, CampaignState::Running].map(campaign::state_name);
+            let shared: u64 = counts
+                .iter()
+                .filter(|count| unfinished.contains(&count.value.as_str()))
+                .map(|count| count.count)
+                .sum();
+            if shared > 0 {
+                self.warnings.push(format!(
+                    "{shared} of these devices are also pending or running in the campaign {}; they get one command after the other",
+                    other.name
+                ));
+            }
+        }
+        Ok(())
     }
 
     /// Rejects a command that is not built in, and that none of the examples has.

@@ -2,10 +2,10 @@
 
 use crate::table::{or_dash, table};
 use banyan_proto::v1::{DesiredValues, DeviceView};
-use banyan_registry::{presets, show, values};
+use banyan_registry::{campaign, presets, show, values};
 use serde_json::Value;
 
-/// Returns the device's state, credentials and labels as rows of two cells.
+/// Returns the device's state, credentials, labels and campaigns as rows of two cells.
 pub(super) fn rows(view: &DeviceView, with_facts: bool) -> Vec<Vec<String>> {
     let record = view.record.clone().unwrap_or_default();
     let logins = record.logins.clone().unwrap_or_default();
@@ -33,7 +33,11 @@ pub(super) fn rows(view: &DeviceView, with_facts: bool) -> Vec<Vec<String>> {
     let facts =
         record.facts.iter().filter(|_| with_facts).map(|fact| vec![fact.key.clone(), fact.value.clone()]);
     let labels = record.labels.iter().map(|label| vec![format!("label {}", label.key), label.value.clone()]);
-    own.chain(facts).chain(labels).collect()
+    let campaigns = view.campaigns.iter().map(|result| {
+        let state = format!("{} {}", campaign::state_name(result.state()), result.fault);
+        vec![format!("campaign {}", result.campaign), state.trim_end().to_owned()]
+    });
+    own.chain(facts).chain(labels).chain(campaigns).collect()
 }
 
 /// Returns the table of the desired values with their sources; empty if there are none.

@@ -9,6 +9,7 @@ use banyan_model::{
     Body, Entity, Method, Operation, Path, Representation, RequestPrimitive, ResourceType, StatusCode,
     Timestamp, Value, command_values, execute, primitive::Conditions, query::OpenCommand,
 };
+use banyan_registry::campaign::attempt;
 use tokio::time::Instant;
 
 /// Names of the results that are written when a command is sent.
@@ -18,9 +19,21 @@ const SOFTWARE: &str = "softwareVersion";
 /// Maximum attempts to record the completion of a command that is being modified concurrently.
 const ATTEMPTS_MAX: usize = 5;
 
-/// Converts open commands to the type that sessions use. Commands of an unknown type are skipped.
+/// Converts open commands to the type that sessions use. Commands of an unknown type are skipped, and so is an unsent command of a
+/// campaign, which an earlier session has left behind. The campaign may not want it any more.
 pub(crate) fn of_session(open: &[OpenCommand]) -> Vec<Command> {
-    open.iter().filter_map(command).collect()
+    open.iter()
+        .filter(|open| !attempt::needs_check(&open.path, &open.representation))
+        .filter_map(command)
+        .collect()
+}
+
+/// Adds the command that a campaign wants this session to send.
+pub(crate) fn add(open: &mut Vec<OpenCommand>, new: OpenCommand) -> Option<Command> {
+    open.retain(|known| known.path != new.path);
+    let command = command(&new);
+    open.push(new);
+    command
 }
 
 fn command(open: &OpenCommand) -> Option<Command> {

@@ -3,16 +3,18 @@
 //! A session reports the device's facts, because presets select by them, and gets the desired values in return. It sets
 //! them once, so it cannot loop, and then reports the results. If it breaks off in between, the next session sets them
 //! again, which is harmless.
+//!
+//! The response to the first report also has the command of a campaign, if one is due with the reported facts.
 
 use super::results::ResultRecorder;
-use banyan_client::RequestError;
+use banyan_client::{RequestError, internal::campaign_command};
 use banyan_management::{
     edit::{Change, Outcome},
     mapping::Object,
 };
-use banyan_model::Path;
+use banyan_model::{Path, query::OpenCommand};
 use banyan_program::clock;
-use banyan_proto::v1::{self, PresetState, registry_operation::Kind};
+use banyan_proto::v1::{self, PresetState, SessionKind, registry_operation::Kind};
 use banyan_registry::{
     Protocol, device, presets, values,
     wildcards::{self, Instances},
@@ -33,11 +35,22 @@ pub(crate) struct PresetRound {
     /// The changes that wait for the instances of a table.
     pub(crate) unexpanded: Vec<Change>,
     results: Vec<v1::AppliedPreset>,
+    pub(crate) session: SessionKind,
+    /// The command of a campaign, which the session sends after the desired values.
+    pub(crate) command: Option<OpenCommand>,
 }
 
 impl PresetRound {
     pub(crate) fn new(protocol: Protocol, checks_drift: bool) -> PresetRound {
-        PresetRound { protocol, checks_drift, desired: None, unexpanded: Vec::new(), results: Vec::new() }
+        PresetRound {
+            protocol,
+            checks_drift,
+            desired: None,
+            unexpanded: Vec::new(),
+            results: Vec::new(),
+            session: SessionKind::Ordinary,
+            command: None,
+        }
     }
 
     pub(crate) fn has_started(&self) -> bool {
@@ -133,9 +146,11 @@ impl ResultRecorder {
         let facts = values::facts_of(|wanted| {
             attributes().find(|(name, _)| name == wanted).map(|(_, text)| text.as_str())
         });
-        let desired =
-            self.report(device, round.protocol, v1::DeviceReport { facts, ..Default::default() }).await;
-        let desired = round.desired.insert(desired.inspect_err(|_| _ = self.metrics.presets.failed.inc())?);
+        let report = v1::DeviceReport { facts, session: round.session.into(), ..Default::default() };
+        let result = self.report(device, round.protocol, report).await;
+        let result = result.inspect_err(|_| _ = self.metrics.presets.failed.inc())?;
+        round.command = campaign_command(&result)?;
+        let desired = round.desired.insert(result.desired);
         let change = |(index, source)| {
             let parameters = presets::due(source, clock::now_ms(), round.checks_drift);
             (!parameters.is_empty()).then_some(Change { number: FIRST - index, parameters, deleted: None })
@@ -173,12 +188,12 @@ impl ResultRecorder {
         device: &Path,
         protocol: Protocol,
         report: v1::DeviceReport,
-    ) -> Result<Vec<v1::DesiredValues>, RequestError> {
+    ) -> Result<v1::RegistryResult, RequestError> {
         // An attached device has no record.
         let Some(name) = device::name_at(device).filter(|_| self.registry.is_in_use()) else {
-            return Ok(Vec::new());
+            return Ok(v1::RegistryResult::default());
         };
         let report = v1::DeviceReport { protocol: protocol.name().to_owned(), ..report };
-        Ok(self.registry.apply(name, Kind::Report(report)).await?.desired)
+        self.registry.apply(name, Kind::Report(report)).await
     }
 }

@@ -42,9 +42,14 @@ impl Arguments {
 
 impl Lwm2mSession<'_> {
     /// Sends the pending commands, and checks the running ones.
-    pub(super) async fn run_commands(&mut self) -> Result<(), SessionError> {
+    pub(super) async fn run_commands(
+        &mut self,
+        of_campaign: Option<OpenCommand>,
+    ) -> Result<(), SessionError> {
         let mut is_updating = false;
-        for command in commands::of_session(&self.state.commands) {
+        let mut all = commands::of_session(&self.state.commands);
+        all.extend(of_campaign.and_then(|command| commands::add(&mut self.state.commands, command)));
+        for command in all {
             let is_new = command.send_record.is_none();
             let reply = match command.kind {
                 _ if is_new && command.is_cancelled => Err(invalid("cancelled before it was sent")),

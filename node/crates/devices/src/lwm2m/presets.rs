@@ -8,7 +8,8 @@ use super::{
 };
 use crate::common::presets::PresetRound;
 use banyan_management::{common::Fault, edit::Outcome, lwm2m::Registration, mapping::Object};
-use banyan_model::Path;
+use banyan_model::{Path, query::OpenCommand};
+use banyan_proto::v1::SessionKind;
 use banyan_registry::{
     Protocol,
     profile::{PREFIX, Profile},
@@ -26,6 +27,7 @@ pub(super) type SettingFaults = Vec<(String, Fault)>;
 impl LwM2m {
     pub(super) async fn load_profile(&self, device: &Path) -> Result<(Arc<Profile>, SettingFaults), String> {
         let mut round = PresetRound::new(Protocol::Lwm2m, false);
+        round.session = SessionKind::None;
         self.results.try_start_presets(device, &[], &mut round).await.map_err(|error| error.to_string())?;
         Ok(self.profile_of(&round))
     }
@@ -43,13 +45,20 @@ impl LwM2m {
 }
 
 impl Lwm2mSession<'_> {
-    /// `description` is empty unless the session has read it, after a registration or on request.
-    pub(super) async fn apply_presets(&mut self, description: &[Object]) -> Result<(), SessionError> {
+    /// `description` is empty unless the session has read it, after a registration or on request. Returns the command of a
+    /// campaign, if one is due.
+    pub(super) async fn apply_presets(
+        &mut self,
+        description: &[Object],
+    ) -> Result<Option<OpenCommand>, SessionError> {
         let results = &self.server.results;
         let device = self.device;
         let checks_drift =
             !description.is_empty() || device.contact.lock().checked_at.elapsed() >= CHECK_EVERY;
         let mut round = PresetRound::new(Protocol::Lwm2m, checks_drift);
+        if self.record.registration.is_queued {
+            round.session = SessionKind::Sleeping;
+        }
         let changes = results.try_start_presets(&device.path, description, &mut round).await;
         let changes = changes.map_err(|error| SessionError::Tree(error.to_string()))?;
         let (profile, mut faults) = self.server.profile_of(&round);
@@ -76,7 +85,7 @@ impl Lwm2mSession<'_> {
         if checks_drift {
             device.contact.lock().checked_at = Instant::now();
         }
-        Ok(())
+        Ok(round.command)
     }
 
     async fn write_differing(&mut self, values: &[(String, String)]) -> Reply<()> {

@@ -116,14 +116,14 @@ impl<'a> Lwm2mSession<'a> {
             let result = Box::pin(self.change(&change)).await?;
             self.store(Outcome::Changed(change.number, result)).await?;
         }
-        self.apply_presets(&description).await?;
+        let of_campaign = self.apply_presets(&description).await?;
         for addition in self.state.additions.clone() {
             Box::pin(self.add(&addition)).await?;
         }
         self.read_objects(needs.objects).await?;
         needs.objects = false;
         // Last, because the device may restart.
-        self.run_commands().await
+        self.run_commands(of_campaign).await
     }
 
     /// Stores what the session has achieved, even if it was aborted.

@@ -74,6 +74,8 @@ pub struct Session {
     restart: Option<Command>,
     /// True if the device is transferring a file or changing its software, which a reboot would abort.
     is_busy: bool,
+    /// True if the device has started a transfer in this session.
+    is_transferring: bool,
     /// The outstanding RPC.
     open_question: Option<PendingRpc>,
     /// Commands that have been sent but have not finished.
@@ -171,6 +173,7 @@ impl Session {
             description_count: 0,
             restart: None,
             is_busy: false,
+            is_transferring: false,
             open_question: None,
             sent_commands: Vec::new(),
             outcomes: Vec::new(),
@@ -260,7 +263,10 @@ impl Session {
                     Message::Done(response) => command.end_by_response(response),
                     _ => None,
                 };
-                self.is_busy |= end.is_none() && command.kind.reports();
+                if end.is_none() && command.kind.reports() {
+                    self.is_busy = true;
+                    self.is_transferring |= command.kind.transfers();
+                }
                 self.outcomes.extend(end.map(Outcome::Ended));
             }
             None => {}

@@ -220,6 +220,10 @@ impl Work {
         self.ensured.extend(changes);
     }
 
+    pub(crate) fn add_command(&mut self, command: common::Command) {
+        self.waiting.push_back(command);
+    }
+
     /// Returns the next step.
     pub fn next_step(&mut self) -> NextStep {
         if !self.unsent.is_empty() {

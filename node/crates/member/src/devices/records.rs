@@ -1,8 +1,9 @@
 //! The upkeep of the device registry in the shards that this node leads. It wakes a shard only to write to it.
 
-use super::{desired, histories};
+use super::{campaign, desired, histories};
 use crate::{
     clock,
+    delivery::Edges,
     request::{RegistryFailure, RequestRouter},
     subtree::{ShardError, ShardHandle},
 };
@@ -23,13 +24,15 @@ const ADOPTIONS_MAX: usize = 1_024;
 const REMEMBERED_MIN: usize = 256;
 
 /// Runs until the node stops.
-pub(super) async fn run(router: RequestRouter, mut stopping: watch::Receiver<bool>) {
+pub(super) async fn run(router: RequestRouter, edges: Edges, mut stopping: watch::Receiver<bool>) {
     let rounds = async {
         loop {
             let mut led = if router.has_registry() { router.shards().all() } else { Vec::new() };
             led.retain(|shard| shard.group().leadership().borrow().ready);
             router.keep_leader_states(&led.iter().map(ShardHandle::id).collect());
-            stream::iter(led).for_each_concurrent(CONCURRENCY_MAX, |shard| round(&router, shard)).await;
+            stream::iter(led)
+                .for_each_concurrent(CONCURRENCY_MAX, |shard| round(&router, &edges, shard))
+                .await;
             tokio::time::sleep(ROUND).await;
         }
     };
@@ -39,12 +42,14 @@ pub(super) async fn run(router: RequestRouter, mut stopping: watch::Receiver<boo
     }
 }
 
-async fn round(router: &RequestRouter, shard: ShardHandle) {
+async fn round(router: &RequestRouter, edges: &Edges, shard: ShardHandle) {
     let results = [
         send_notices(router, &shard).await,
         refresh_contacts(router, &shard).await,
         adopt(router, &shard).await,
         desired::check(router, &shard).await,
+        campaign::observe_attempts(router, edges, &shard).await,
+        campaign::forget_deleted(router, &shard).await,
         histories::store(router, &shard).await,
         histories::publish(router, &shard).await,
     ];

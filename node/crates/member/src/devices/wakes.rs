@@ -187,6 +187,11 @@ async fn look(shard: &ShardHandle, router: &RequestRouter, edges: &Edges, scl: &
     }
     // A new device has not reported its address yet.
     let Some(contact) = state.trigger_address else { return Look::Refused };
+    if request_session(edges, scl, contact).await { Look::Accepted } else { Look::Refused }
+}
+
+/// Sends a connection request to the device of an scl at its trigger address. Returns true if the device has accepted it.
+pub(super) async fn request_session(edges: &Edges, scl: &Path, contact: String) -> bool {
     let job = DeliveryJob {
         contact,
         timeout_ms: u32::try_from(RESPONSE_TIMEOUT.as_millis()).unwrap_or(u32::MAX),
@@ -207,11 +212,11 @@ async fn look(shard: &ShardHandle, router: &RequestRouter, edges: &Edges, scl: &
             let outcome = convert::outcome(&result);
             let status = result.http_status;
             tracing::debug!(%scl, ?outcome, status, error = result.transport_error, "connection request completed");
-            if outcome == DeliveryOutcome::Accepted { Look::Accepted } else { Look::Refused }
+            outcome == DeliveryOutcome::Accepted
         }
         _ => {
             tracing::debug!(%scl, "no edge sent the connection request");
-            Look::Refused
+            false
         }
     }
 }

@@ -149,6 +149,12 @@ impl NodeMonitor {
         page.gauge("devices_connected", "Connected devices in the shards that this node leads.", connected)?;
         let help = "Shards with a block or a revoked secret that the edges may not know about yet.";
         page.gauge("registry_shards_behind", help, with_notices)?;
+        let help = "Campaigns that have stopped because too many devices failed, in the shards that this node leads.";
+        page.gauge(
+            "campaigns_stopped",
+            help,
+            self.router.stopped_campaigns().load(std::sync::atomic::Ordering::Relaxed),
+        )?;
         let help = "Queries to the device registry, by purpose.";
         page.counts("registry_queries", help, "purpose", self.router.registry_reads().all())
     }

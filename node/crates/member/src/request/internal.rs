@@ -3,7 +3,7 @@
 use super::{
     ClaimedShard, Kind, RequestRouter,
     all_shards::{MEMBERS_MAX, discover_in},
-    busy, pending, response_of,
+    busy, pending, registry, response_of,
 };
 use crate::{
     directory::KEYS_GROUP,
@@ -123,11 +123,7 @@ impl RequestRouter {
             Some(internal::Kind::Command(command)) => self.command(command, id, deadline, answer),
             Some(internal::Kind::Device(mgmt_objs)) => {
                 let path = Path::from(mgmt_objs);
-                answer(self.ask_replica(Some(&path.subtree()), claimed, |shard| {
-                    let changes = self.inner.parameter_changes.take(&path);
-                    let state = DeviceState { changes, ..shard.device(&path)? };
-                    Ok(What::Device(Box::new(state.into())))
-                }));
+                self.answer_device(path, claimed, deadline, answer);
             }
             Some(internal::Kind::ParametersChanged(changed)) => {
                 let v1::ParametersChanged { device, number, fault, messages } = changed;
@@ -170,6 +166,31 @@ impl RequestRouter {
     }
 
     /// Queries this node's replica, or redirects to the responsible node.
+    /// Responds with what a session needs to know about a managed device.
+    fn answer_device(
+        &self,
+        mgmt_objs: Path,
+        claimed: ClaimedShard,
+        deadline: Instant,
+        answer: pending::Answer,
+    ) {
+        let mut sealed = None;
+        let response = self.ask_replica(Some(&mgmt_objs.subtree()), claimed, |shard| {
+            let changes = self.inner.parameter_changes.take(&mgmt_objs);
+            let state = DeviceState { changes, ..shard.device(&mgmt_objs)? };
+            sealed = registry::has_sealed_arguments(&state).then(|| state.clone());
+            Ok(What::Device(Box::new(state.into())))
+        });
+        let Some(mut state) = sealed.filter(|_| matches!(response, What::Device(_))) else {
+            return answer(response);
+        };
+        let router = self.clone();
+        crate::task::spawn(async move {
+            router.open_commands(&mut state.commands, deadline).await;
+            answer(What::Device(Box::new(state.into())));
+        });
+    }
+
     fn ask_replica(
         &self,
         subtree: Option<&SubtreeRoot>,

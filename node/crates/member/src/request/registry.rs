@@ -1,15 +1,20 @@
 //! The device registry at a shard's leader (docs/decisions/0095).
 //!
 //! `write` executes batches and `query` reads. Only the leader knows `presence`, which devices are online, and the newest events of
-//! their `histories`.
+//! their `histories`. `rollouts` finds the open campaigns, and `attempts` gives a device their commands.
 
+mod attempts;
 mod histories;
 mod presence;
 mod query;
+mod rollouts;
+mod sealed_arguments;
 mod subscribers;
 mod write;
 
 pub(crate) use presence::Presence;
+pub(crate) use sealed_arguments::has_sealed;
+pub(super) use sealed_arguments::has_sealed_arguments;
 pub(crate) use subscribers::SubscriberAccess;
 
 use super::{RequestRouter, ResponsibleShard, response_of};
@@ -22,11 +27,11 @@ use banyan_client::registry::{PRESETS_LEASE, Registry};
 use banyan_metrics::counters;
 use banyan_model::{Refusal, StatusCode, placement::ShardId};
 use banyan_proto::{release::LaterFeature, v1::answer::What};
-use banyan_registry::presets::Presets;
+use banyan_registry::{campaign::Rollout, presets::Presets};
 use parking_lot::Mutex;
 use std::{
-    collections::{HashMap, HashSet},
-    sync::Arc,
+    collections::{BTreeSet, HashMap, HashSet},
+    sync::{Arc, atomic::AtomicUsize},
     time::{Duration, Instant},
 };
 use tokio::sync::OnceCell;
@@ -42,9 +47,12 @@ pub(super) struct RegistryState {
     presets: Mutex<Option<(Arc<Presets>, Instant)>>,
     /// The request for the presets that is in flight. All who need them wait for it.
     presets_request: Mutex<Arc<OnceCell<Option<Arc<Presets>>>>>,
+    /// The open campaigns, with the time at which they were last requested successfully.
+    rollouts: Mutex<Option<(Arc<[Rollout]>, Instant)>>,
     leaders: Mutex<HashMap<ShardId, Arc<Mutex<LeaderState>>>>,
     subscribers: subscribers::AccessCache,
     pub(super) reads: RegistryReads,
+    stopped_campaigns: AtomicUsize,
 }
 
 counters! {
@@ -73,6 +81,9 @@ pub(crate) struct LeaderState {
     presets_version: i64,
     /// The last scl that is known to have a record; `None` once all have one.
     pub(crate) adopted_until: Option<String>,
+    /// The names of the campaigns in this shard that may be open; `None` until all have been read.
+    open_campaigns: Option<BTreeSet<String>>,
+    pub(crate) sweep: attempts::Sweep,
 }
 
 impl LeaderState {
@@ -110,6 +121,11 @@ impl RequestRouter {
         &self.inner.registry.reads
     }
 
+    /// Returns the number of stopped campaigns in the shards that this node leads.
+    pub(crate) fn stopped_campaigns(&self) -> &AtomicUsize {
+        &self.inner.registry.stopped_campaigns
+    }
+
     /// Returns an error that makes the client wait, until the shard's log uses the registry.
     pub(crate) fn check_registry(&self, shard: &ShardHandle) -> Result<(), ShardError> {
         if shard.group().uses_later(LaterFeature::DeviceRegistry) {
@@ -131,6 +147,8 @@ impl RequestRouter {
             unchecked: HashMap::new(),
             presets_version: 0,
             adopted_until: Some(String::new()),
+            open_campaigns: None,
+            sweep: attempts::Sweep::new(Instant::now()),
         };
         let state = self
             .inner
@@ -185,7 +203,10 @@ impl RequestRouter {
         let known = self.inner.registry.presets.lock().clone().map(|(presets, _)| presets);
         let version = known.as_ref().map_or(0, |known| known.version());
         let requested_at = Instant::now();
-        let fetched = self.registry().presets(version).await.map_err(|error| error.to_string());
+        let mut fetched = self.registry().presets(version).await.map_err(|error| error.to_string());
+        if let Ok(fetched) = &mut fetched {
+            self.keep_rollouts(std::mem::take(&mut fetched.campaigns), requested_at);
+        }
         let current = fetched.and_then(|current| match &known {
             Some(known) if current.version == version => Ok(Arc::clone(known)),
             _ => Presets::try_from(current).map(Arc::new),

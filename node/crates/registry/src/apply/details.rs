@@ -2,7 +2,9 @@
 
 use super::{Applied, Context, rejection, result};
 use crate::{
-    Protocol, device, presets, records,
+    Protocol,
+    campaign::RARE_CONTACT_MS,
+    device, presets, records,
     search::CONTACT_PRECISION_MS,
     values::{self, LABELS_MAX},
 };
@@ -71,8 +73,12 @@ impl<V: TreeView> Context<'_, V> {
     }
 
     pub(super) fn contact(&mut self, name: &str, contact: &v1::DeviceContact) -> Applied<V> {
+        let has_fleet_operations = self.has_fleet_operations;
         self.change_by_device(name, &contact.protocol, |record| {
             if record.contact_ms == 0 || contact.at_ms - record.contact_ms >= CONTACT_PRECISION_MS {
+                record.connects_rarely = has_fleet_operations
+                    && record.contact_ms != 0
+                    && contact.at_ms - record.contact_ms >= RARE_CONTACT_MS;
                 record.contact_ms = contact.at_ms;
             }
         })

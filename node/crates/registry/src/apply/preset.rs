@@ -42,7 +42,7 @@ impl<V: TreeView> Context<'_, V> {
             Some(preset) => self.tree.put(records::preset_key(name), records::encode(&preset)),
             None => self.tree.delete(records::preset_key(name)),
         }
-        let version = v1::Presets { version: self.now().max(all.version + 1), presets: Vec::new() };
+        let version = v1::Presets { version: self.now().max(all.version + 1), ..Default::default() };
         self.tree.put(records::presets_version_key(), records::encode(&version));
         Ok(result(status))
     }

@@ -120,8 +120,15 @@ fn a_device_that_is_added_again_has_no_history() {
 #[test]
 fn a_registered_device_that_is_silent_counts_as_inactive() {
     let record = &record("meter", Protocol::Lwm2m);
-    let subject =
-        Subject { record, is_online: true, contact_ms: 5, presets: &presets(&[]), history: &[], now_ms: 9 };
+    let subject = Subject {
+        record,
+        is_online: true,
+        contact_ms: 5,
+        presets: &presets(&[]),
+        history: &[],
+        campaigns: &[],
+        now_ms: 9,
+    };
     let all = Selector::parse(&[]).unwrap();
     assert!(subject.matches(&all, Some(5)) && !subject.matches(&all, Some(4)));
 }

@@ -28,7 +28,7 @@ fn registry_records_are_written_byte_for_byte() {
         percent: 10,
         values: values("Device.Time.NTPServer1"),
     };
-    message("registry.presets", &v1::Presets { version: AT.0, presets: vec![preset] });
+    message("registry.presets", &v1::Presets { version: AT.0, presets: vec![preset], ..Default::default() });
     let audit = v1::AuditRecord {
         at_ms: AT.0,
         actor: Some(v1::Actor { name: "ada".to_owned(), source: "192.0.2.1".to_owned() }),

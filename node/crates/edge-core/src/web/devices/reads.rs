@@ -65,6 +65,7 @@ impl DevicesApi {
             device: query.text("device")?.unwrap_or_default(),
             actor: query.text("actor")?.unwrap_or_default(),
             limit: limit(&mut query)?,
+            ..AuditFilter::default()
         };
         query.finish()?;
         let (records, next) = self.registry.audit(filter).await?;

@@ -103,6 +103,18 @@ impl Session {
         self.next()
     }
 
+    /// The command stays unsent if the device is restarting, or if the command would disturb a running one.
+    pub(crate) fn send_command(&mut self, command: Command) -> Step {
+        if self.has_restarted || self.messages > MESSAGES_MAX {
+            return Step::End;
+        }
+        match command.fault() {
+            Some(fault) => self.outcomes.push(Outcome::Ended(command.end(Some(fault), Vec::new()))),
+            None => self.enqueue_orders(vec![command]),
+        }
+        self.next()
+    }
+
     pub(crate) fn instances(&self, table: &str) -> Option<Option<&[String]>> {
         self.findings.instances.get(table).map(Option::as_deref)
     }
@@ -131,11 +143,13 @@ impl Session {
         let (restarts, mut orders): (Vec<_>, Vec<_>) =
             commands.into_iter().partition(|command| command.kind.restarts());
         self.restart = restarts.into_iter().next();
-        self.is_busy =
+        self.is_busy |=
             self.sent_commands.iter().any(|command| command.forbids_restart(&self.events, self.now));
         // Run one transfer at a time, so that a completion report without a key is unambiguous.
         let is_asked = self.questions.iter().any(|question| matches!(question, PendingRpc::Transfers(..)));
-        let mut transfers = is_asked || self.sent_commands.iter().any(|command| command.kind.transfers());
+        let mut transfers = is_asked
+            || self.is_transferring
+            || self.sent_commands.iter().any(|command| command.kind.transfers());
         orders.retain(|command| !command.kind.transfers() || !mem::replace(&mut transfers, true));
         self.questions.extend(orders.into_iter().map(PendingRpc::Order));
     }

@@ -1,23 +1,10 @@
-//! Campaign scheduling, without clocks or requests: which devices receive the command next, and when the campaign ends.
+//! Scheduling for a list of devices, without clocks or requests: which devices receive the command next, and when the campaign ends.
 
+use banyan_registry::campaign::{
+    Order, is_open,
+    stages::{End, RESULTS_MIN},
+};
 use std::collections::BTreeSet;
-
-/// The operator's rollout settings.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Order {
-    /// Maximum number of devices that execute the command concurrently.
-    pub(super) at_once: usize,
-    /// Ascending percentages of the group. A stage starts only if the previous stage had successes.
-    pub(super) stages: Vec<usize>,
-    /// Failure percentage above which the campaign stops automatically.
-    pub(super) stop_above: usize,
-    /// Maximum number of attempts per device.
-    pub(super) tries: u32,
-    /// Command timeout per device, in minutes.
-    pub(super) minutes: usize,
-    /// Time window in which devices receive the command, in minutes after midnight UTC; `None` means always.
-    pub(super) window: Option<(u32, u32)>,
-}
 
 /// The state of a campaign; it is stored after every step.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -70,17 +57,6 @@ pub(super) enum TurnEnd {
     UpToDate,
 }
 
-/// The outcome of a campaign.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum End {
-    /// Every device has had its turn.
-    Finished,
-    /// Too many devices failed.
-    Stopped,
-}
-
-/// Minimum number of results before failures can stop a campaign, unless a stage is smaller.
-const ENDED_MIN: usize = 10;
 /// Maximum number of commands queued for offline devices. The limit exists because each step reads all of them.
 const OFFLINE_MAX: usize = 1_000;
 
@@ -104,7 +80,7 @@ impl Progress {
 
     /// Returns true if commands that have not been fetched yet must be withdrawn.
     pub(super) fn is_closed(&self, order: &Order, is_paused: bool, now: i64) -> bool {
-        is_paused || self.end.is_some() || !is_open(order.window, minute(now))
+        is_paused || self.end.is_some() || !is_open(order.window, now)
     }
 
     /// Adds the devices that receive the command now to `running`, and returns their number. `offline` contains the
@@ -117,7 +93,7 @@ impl Progress {
         let is_over = is_settled && self.running.is_empty() && self.begun >= self.devices;
         // Offline devices do not block a stage once half of its devices have reported.
         let is_stage_over = is_settled && self.exposed() >= stage && 2 * results >= stage;
-        let is_significant = results >= ENDED_MIN || is_stage_over || is_over;
+        let is_significant = results >= RESULTS_MIN || is_stage_over || is_over;
         let fails_too_often = is_significant && self.failed * 100 > order.stop_above * results;
         let has_no_success = is_stage_over && self.succeeded == 0 && self.begun < self.devices;
         if self.end.is_none() && (fails_too_often || has_no_success) {
@@ -125,7 +101,7 @@ impl Progress {
         } else if self.end.is_none() && is_over {
             self.end = Some(End::Finished);
         }
-        if self.end.is_some() || !is_open(order.window, minute(now)) {
+        if self.end.is_some() || !is_open(order.window, now) {
             return 0;
         }
         let stage = if is_stage_over { self.stage_end(order, stage + 1) } else { stage };
@@ -157,20 +133,6 @@ impl Progress {
         let ends =
             order.stages.iter().map(|percent| (self.devices * percent).div_ceil(100).min(self.devices));
         ends.filter(|end| *end >= exposed && *end > 0).min().unwrap_or(self.devices)
-    }
-}
-
-/// Returns the minutes since midnight, UTC.
-fn minute(now: i64) -> u32 {
-    u32::try_from(now.rem_euclid(86_400_000) / 60_000).unwrap_or_default()
-}
-
-/// Returns true if `minute` is inside the window, which may span midnight.
-fn is_open(window: Option<(u32, u32)>, minute: u32) -> bool {
-    match window {
-        None => true,
-        Some((from, to)) if from <= to => (from..to).contains(&minute),
-        Some((from, to)) => minute >= from || minute < to,
     }
 }
 

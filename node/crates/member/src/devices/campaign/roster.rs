@@ -2,9 +2,9 @@
 //!
 //! The progress identifies a device by its position in the roster, which no change of the group can shift.
 
-use super::document;
 use crate::subtree::{ShardError, ShardHandle};
 use banyan_model::{Path, Representation};
+use banyan_registry::campaign::elements;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Number of members per page.
@@ -13,7 +13,7 @@ const PAGE: usize = 256;
 /// Returns the name and the representation of each page.
 pub(super) fn pages(members: &[String]) -> impl Iterator<Item = (String, Representation)> {
     members.chunks(PAGE).enumerate().map(|(page, members)| {
-        (name(page), document::parameters(members.iter().map(|member| ("member", member.clone()))))
+        (name(page), elements::parameters(members.iter().map(|member| ("member", member.clone()))))
     })
 }
 

@@ -1,4 +1,4 @@
-//! The devices of a campaign that has a selector instead of a group.
+//! The devices of a campaign that has a selector, but is not decided at each contact, for example because release 0.4.0 has started it.
 //!
 //! The campaign walks through the registry once, in the order of the hashes of the names, so no device gets two turns
 //! and each stage is a random sample. Only the cursor and the names of the next and the running devices are stored,

@@ -1,15 +1,26 @@
 //! The turn of one device in a campaign: its command is executed, observed and, if necessary, withdrawn.
 
 use super::{
-    Driver,
-    document::{self, Campaign},
+    Driver, REQUEST_TIMEOUT,
     plan::{Run, TurnEnd},
 };
-use crate::clock;
-use banyan_model::{
-    Body, Method, Representation, RequestId, ResourceType, ResponsePrimitive, StatusCode, query::DEVICE_INFO,
+use crate::{
+    clock,
+    request::{RegistryFailure, has_sealed},
+    subtree::ShardError,
 };
-use banyan_registry::values;
+use banyan_model::{
+    Body, Method, Representation, RequestId, ResourceType, ResponsePrimitive, StatusCode, command_values,
+    query::DEVICE_INFO,
+};
+use banyan_registry::{
+    campaign::{
+        Settings,
+        attempt::{self, VERSION_MS},
+    },
+    device, values,
+};
+use std::time::Instant;
 use xxhash_rust::xxh3::xxh3_64;
 
 const MINUTE_MS: i64 = 60_000;
@@ -19,13 +30,11 @@ const REMEMBERED_MS: i64 = 10 * MINUTE_MS;
 const DEVICES_IN_SESSION: usize = 256;
 /// Time within which an online device is expected to wake up and fetch its command.
 const FETCH_MS: i64 = 15_000;
-/// Time within which a device must report the target version after it has reported success.
-const VERSION_MS: i64 = 5 * MINUTE_MS;
 
 /// A roster member whose turn is in progress.
 pub(super) struct Turn<'a> {
     pub(super) driver: &'a Driver,
-    pub(super) campaign: &'a Campaign,
+    pub(super) campaign: &'a Settings,
     pub(super) member: &'a str,
     pub(super) run: &'a Run,
 }
@@ -48,7 +57,7 @@ pub(super) enum TurnState {
 impl Turn<'_> {
     /// Executes the command, unless the device already runs the target version.
     pub(super) async fn execute(&self) -> TurnState {
-        let Turn { driver, campaign, member, run } = self;
+        let Turn { driver, campaign, run, .. } = self;
         if clock::now().0.saturating_sub(run.since) > REMEMBERED_MS {
             return TurnState::Failed("outcome unknown: the command may have been executed".to_owned());
         }
@@ -66,8 +75,12 @@ impl Turn<'_> {
         let number = run.device % DEVICES_IN_SESSION + 1;
         let id =
             RequestId { session: xxh3_64(key.as_bytes()).max(1), sequence: number as u64, acked_below: 0 };
-        let target = format!("{}/execEnable", campaign.command_of(member));
-        let response = driver.ask(Method::Execute, &target, id, campaign.arguments()).await;
+        let body = match self.arguments().await {
+            Ok(body) => body,
+            Err(RegistryFailure::Shard(_)) => return TurnState::Pending,
+            Err(RegistryFailure::Rejected(why)) => return TurnState::Failed(why),
+        };
+        let response = driver.ask(Method::Execute, &format!("{}/execEnable", self.command()), id, body).await;
         match (response.status, &response.resource_uri) {
             (StatusCode::Accepted, Some(instance)) => {
                 TurnState::Started(instance.rsplit('/').next().unwrap_or_default().to_owned())
@@ -78,22 +91,20 @@ impl Turn<'_> {
 
     /// Reads the execInstance. If `is_closed`, a command that the device has not fetched yet is withdrawn.
     pub(super) async fn observe(&self, is_closed: bool) -> TurnState {
-        let target = format!("{}/execInstances/{}", self.campaign.command_of(self.member), self.run.instance);
+        let target = format!("{}/execInstances/{}", self.command(), self.run.instance);
         let instance = match self.driver.retrieve(&target).await {
             Ok(instance) => instance,
             Err(response) => return self.explain(&response).await,
         };
         let minutes = self.campaign.order.minutes;
-        let elapsed = clock::now().0.saturating_sub(document::sent_at(&instance).unwrap_or(self.run.since));
-        let is_late = elapsed >= MINUTE_MS.saturating_mul(minutes as i64);
-        match (instance.text("execStatus") == Some("FINISHED"), document::is_sent(&instance)) {
-            (true, _) => match document::fault(&instance) {
+        let elapsed = clock::now().0.saturating_sub(attempt::sent_at(&instance).unwrap_or(self.run.since));
+        let is_late = elapsed >= self.campaign.order.timeout_ms();
+        match (instance.text("execStatus") == Some("FINISHED"), attempt::is_sent(&instance)) {
+            (true, _) => match attempt::fault(&instance) {
                 Some(fault) => TurnState::Failed(fault),
                 None => self.verify(&instance, is_late).await,
             },
-            (false, true) if is_late => TurnState::Failed(format!(
-                "the device received the command but reported no result within {minutes} minutes"
-            )),
+            (false, true) if is_late => TurnState::Failed(attempt::no_result(minutes)),
             (false, false) if is_late => self.withdraw(&target, TurnEnd::Unreached).await,
             (false, false) if is_closed => self.withdraw(&target, TurnEnd::TakenBack).await,
             (false, false) if elapsed >= FETCH_MS => TurnState::Offline,
@@ -109,10 +120,7 @@ impl Turn<'_> {
         match self.device_info().await {
             Ok(info) if runs_version(&info, version) => TurnState::Ended(TurnEnd::Succeeded),
             Ok(info) if is_late => {
-                let actual = firmware(&info).unwrap_or_default();
-                TurnState::Failed(format!(
-                    "the device reported success but runs version {actual:?}, not {version:?}"
-                ))
+                TurnState::Failed(attempt::wrong_version(&firmware(&info).unwrap_or_default(), version))
             }
             Err(response) if is_late && !is_transient(response.status) => {
                 TurnState::Failed(format!("failed to read the device's version: {}", describe(&response)))
@@ -150,15 +158,49 @@ impl Turn<'_> {
     async fn withdraw(&self, instance: &str, end: TurnEnd) -> TurnState {
         let target = format!("{instance}/execDisable");
         match self.driver.ask(Method::Execute, &target, RequestId::default(), Body::None).await.body {
-            Body::Representation(instance) if !document::is_sent(&instance) => TurnState::Ended(end),
+            Body::Representation(instance) if !attempt::is_sent(&instance) => TurnState::Ended(end),
             _ => TurnState::Pending,
         }
     }
 
+    /// Returns the address of the member's mgmtCmd.
+    fn command(&self) -> String {
+        match self.campaign.command.as_str() {
+            "" => self.member.to_owned(),
+            command => format!("{}/mgmtObjs/{command}", self.member),
+        }
+    }
+
+    /// Returns the address of the device that the member is or belongs to.
+    fn device(&self) -> &str {
+        let owner = self.member.rsplit_once("/mgmtObjs/").filter(|_| self.campaign.command.is_empty());
+        owner.map_or(self.member, |(device, _)| device)
+    }
+
+    /// Returns the body of the EXECUTE. A secret stays encrypted if an edge sends the command, and not a reader of the execInstance.
+    async fn arguments(&self) -> Result<Body, RegistryFailure> {
+        let Driver { router, shard, stored, .. } = self.driver;
+        let arguments = &self.campaign.arguments;
+        if arguments.is_empty() {
+            return Ok(Body::None);
+        }
+        let path = shard.scl().local_path(self.device());
+        let mut name = path.as_ref().and_then(device::name_at).filter(|_| has_sealed(arguments));
+        if let Some(wanted) = name {
+            let view = router
+                .registry()
+                .device(wanted)
+                .await
+                .map_err(|_| ShardError::busy("the registry did not respond"))?;
+            name = name.filter(|_| view.is_some_and(|view| view.contact_ms != 0));
+        }
+        let arguments =
+            router.reseal(arguments, &stored.creator, name, Instant::now() + REQUEST_TIMEOUT).await?;
+        Ok(Body::Attribute { name: "execReqArgs".to_owned(), value: command_values::arguments(arguments) })
+    }
+
     async fn device_info(&self) -> Result<Representation, Box<ResponsePrimitive>> {
-        self.driver
-            .retrieve(&format!("{}/mgmtObjs/{DEVICE_INFO}", self.campaign.device_of(self.member)))
-            .await
+        self.driver.retrieve(&format!("{}/mgmtObjs/{DEVICE_INFO}", self.device())).await
     }
 }
 

@@ -1,6 +1,6 @@
 //! Reads of the registry, and the edges' reports about their devices. They do not wake a sleeping shard.
 
-use super::Failure;
+use super::{Failure, rollouts};
 use crate::{
     clock,
     request::{Kind, RequestRouter, pending, response_of},
@@ -112,7 +112,9 @@ impl RequestRouter {
                 let history = &self.history_of(shard, record)?;
                 let now_ms = clock::now().0;
                 let (is_online, contact_ms) = self.leader_state(shard).lock().presence.of(record, now_ms);
-                let subject = Subject { record, is_online, contact_ms, presets: &presets, history, now_ms };
+                let campaigns = &self.campaigns_of(shard, record)?;
+                let subject =
+                    Subject { record, is_online, contact_ms, presets: &presets, history, campaigns, now_ms };
                 Some(Response::Device(Box::new(subject.view())))
             }
             Query::Access(name) => {
@@ -133,9 +135,16 @@ impl RequestRouter {
                 reads.searches.inc();
                 Some(Response::Devices(self.search_devices(shard, slot, search).await?))
             }
-            Query::Presets(known) => Some(Response::Presets(
-                shard.read_records(records::presets_slot(), |view| records::presets(view, known))?,
-            )),
+            Query::Presets(known) => {
+                let presets =
+                    shard.read_records(records::presets_slot(), |view| records::presets(view, known))?;
+                Some(Response::Presets(v1::Presets { campaigns: self.read_open_rollouts(shard)?, ..presets }))
+            }
+            Query::Rollout(name) => {
+                rollouts::read(shard, &name)?.map(|(rollout, _)| Response::Rollout(rollout))
+            }
+            Query::CampaignIds(_) => Some(Response::CampaignIds(rollouts::ids(shard)?)),
+            Query::Tally(query) => Some(Response::Tally(rollouts::tally(shard, slot, query)?)),
             Query::Audit(search) => {
                 let page = shard.read_records(slot, |view| audit::search(view, &search))?;
                 // Read afterward, so that the client also queries a shard that was split off in the meantime.
@@ -202,6 +211,7 @@ impl RequestRouter {
         let needs_presets = keys().any(search::needs_presets);
         let needs_history = keys().any(|key| key == history::PROBLEM);
         let presets: Arc<Presets> = if needs_presets { self.presets().await? } else { Arc::default() };
+        let rollouts = self.named_rollouts(keys().collect()).await?;
         let started = Instant::now();
         let now_ms = clock::now().0;
         let inactive_since = search.inactive_ms.map(|inactive| now_ms.saturating_sub_unsigned(inactive));
@@ -216,7 +226,8 @@ impl RequestRouter {
         let mut next = Some(Position::new(slot, search.from.clone()));
         while let Some(from) = next.take() {
             let found;
-            (found, next) = shard.read_records(slot, |view| search::step(view, &selector, from))?;
+            (found, next) =
+                shard.read_records(slot, |view| search::step(view, &selector, &rollouts, from))?;
             for record in &found {
                 if device::slot(&record.name) > last {
                     next = None;
@@ -224,7 +235,9 @@ impl RequestRouter {
                 }
                 let (is_online, contact_ms) = state.lock().presence.of(record, now_ms);
                 let history = &if needs_history { self.history_of(shard, record)? } else { Vec::new() };
-                let subject = Subject { record, is_online, contact_ms, presets: &presets, history, now_ms };
+                let campaigns = &rollouts::states(shard, &rollouts, record)?;
+                let subject =
+                    Subject { record, is_online, contact_ms, presets: &presets, history, campaigns, now_ms };
                 if !subject.matches(&selector, inactive_since) {
                     continue;
                 }

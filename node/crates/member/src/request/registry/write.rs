@@ -15,7 +15,8 @@ use banyan_proto::{
     convert,
     release::LaterFeature,
     v1::{
-        self, RegistryStatus, answer::What, keys_question, new_secret, registry_operation::Kind as Operation,
+        self, RegistryStatus, SessionKind, answer::What, keys_question, new_secret,
+        registry_operation::Kind as Operation,
     },
 };
 use banyan_registry::{
@@ -70,7 +71,11 @@ impl RequestRouter {
         self.check_registry(shard)?;
         let _permit = (!batch.is_dry_run).then(|| shard.admit_batch(&batch)).transpose()?;
         let operations = &mut batch.operations;
+        let sessions: Vec<SessionKind> = operations.iter_mut().map(take_session).collect();
         for operation in operations.iter_mut() {
+            if let Some(Operation::Campaign(change)) = &mut operation.kind {
+                change.first_slot = shard.slots().first.0;
+            }
             if apply::needs_fleet_operations(operation)
                 && !shard.group().uses_later(LaterFeature::FleetOperations)
             {
@@ -122,7 +127,8 @@ impl RequestRouter {
             }
         };
         let mut notices = Vec::new();
-        for (v1::RegistryOperation { name, kind }, result) in batch.operations.iter().zip(&mut results) {
+        let outcomes = batch.operations.iter().zip(&mut results).zip(sessions);
+        for ((v1::RegistryOperation { name, kind }, result), session) in outcomes {
             let slot = device::slot(name);
             match kind {
                 _ if result.protocol.is_empty() && !matches!(kind, Some(Operation::Delete(_))) => {}
@@ -133,6 +139,8 @@ impl RequestRouter {
                     let Some(record) = record else { continue };
                     result.desired = presets.desired(&record);
                     self.drop_outdated_results(shard, &record, &result.desired).await?;
+                    result.campaign_command =
+                        self.command_for_session(shard, &record, session, deadline).await?;
                 }
                 Some(Operation::Label(_) | Operation::Set(_))
                     if !Protocol::stored(&result.protocol).is_managed() =>
@@ -314,6 +322,15 @@ impl RequestRouter {
         }
         Ok(())
     }
+}
+
+/// Removes the kind of session from a report, because older replicas do not know it.
+fn take_session(operation: &mut v1::RegistryOperation) -> SessionKind {
+    let Some(Operation::Report(report)) = &mut operation.kind else { return SessionKind::None };
+    let is_first = report.applied.is_empty() && !report.is_reset;
+    let session = if is_first { report.session() } else { SessionKind::None };
+    report.set_session(SessionKind::Unspecified);
+    session
 }
 
 fn results_of(response: Bytes) -> Result<Vec<v1::RegistryResult>, ShardError> {

@@ -2,7 +2,8 @@
 
 use crate::subtree::{ShardError, ShardHandle, handle::Inner};
 use banyan_model::{
-    Body, Operation, Path, Refusal, Representation, RequestId, RequestPrimitive, ResourceType, Value,
+    Body, Execution, Operation, Path, Refusal, Representation, RequestId, RequestPrimitive, ResourceType,
+    StatusCode, Value,
     admit::Admission,
     execute,
     index::Term,
@@ -14,7 +15,7 @@ use banyan_model::{
     value::Element,
 };
 use banyan_registry::values;
-use std::{borrow::Cow, collections::BTreeSet, mem};
+use std::{borrow::Cow, collections::BTreeSet, mem, time::Instant};
 use tokio::sync::watch;
 
 /// Maximum number of individually tracked commands. Above this limit, all commands are checked.
@@ -102,6 +103,37 @@ impl ShardHandle {
             let id = RequestId::default();
             Ok(validate::command(view, scl, &config.policy, at, id, request.clone(), admission)?.err())
         })
+    }
+
+    /// Returns the execInstance that an EXECUTE of the SCL itself would create, or the error with which the tree would reject it.
+    ///
+    /// # Errors
+    /// [`ShardError`], for example if this replica is not the leader.
+    pub(crate) async fn new_instance(
+        &self,
+        request: RequestPrimitive,
+        deadline: Instant,
+    ) -> Result<Result<Representation, Refusal>, ShardError> {
+        let admission = match self.admit(&request, deadline).await? {
+            Ok((admission, _)) => admission,
+            Err(refusal) => return Ok(Err(refusal)),
+        };
+        let Inner { scl, config, signals, .. } = &*self.inner;
+        let command = self.inner.read_at(&request.target.clone(), |view| {
+            validate::command(
+                view,
+                scl,
+                &config.policy,
+                signals.stamp(),
+                RequestId::default(),
+                request,
+                &admission,
+            )
+        })?;
+        Ok(command.and_then(|command| match command.operation {
+            Operation::Execute(Execution::Command { representation, .. }) => Ok(representation),
+            _ => Err(Refusal::new(StatusCode::MethodNotAllowed, "the resource is not a mgmtCmd")),
+        }))
     }
 
     /// Returns true if a resource created in this collection has values that would not be sent to its managed device.

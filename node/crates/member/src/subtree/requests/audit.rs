@@ -8,7 +8,7 @@ use banyan_model::{
     internal::binding::BoundTarget, value::Element,
 };
 use banyan_proto::{convert, internal::binding::with_targets, release::LaterFeature, v1};
-use banyan_registry::{device, values};
+use banyan_registry::{campaign::elements, device, values};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::{
@@ -19,7 +19,6 @@ use std::{
     },
 };
 
-const CAMPAIGN_NAMESPACE: &str = "urn:banyan:campaign";
 /// Maximum number of a campaign's settings in its audit record.
 const CAMPAIGN_SETTINGS_MAX: usize = 64;
 
@@ -87,7 +86,7 @@ pub(crate) fn record(actor: v1::Actor, request: &RequestPrimitive, address: Stri
 /// Returns the settings of the campaign that a request starts or changes, without secrets.
 fn campaign_settings(request: &RequestPrimitive) -> Vec<String> {
     let Body::Representation(resource) = &request.body else { return Vec::new() };
-    let settings = resource.elements().iter().filter(|element| element.namespace == CAMPAIGN_NAMESPACE);
+    let settings = resource.elements().iter().filter(|element| element.namespace == elements::NAMESPACE);
     let setting = |element: &Element| match element.name.as_str() {
         "argument" => {
             values::parse(&element.text).map(|argument| values::words(&[argument])).unwrap_or_default()

@@ -1,0 +1,136 @@
+//! An operator investigates, retries and resumes a campaign whose download needs a password (docs/campaigns.md).
+
+use std::fs;
+use std::time::Duration;
+
+use banyan_testkit::wait::eventually;
+use cluster_tests::cwmp_box::{self, CwmpBox, Effect};
+use cluster_tests::fault::Signal;
+use cluster_tests::file_server::FileServer;
+use cluster_tests::reference::{Installation, Options, TIMEOUT, Tunnel};
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+use super::failover::ctl_json;
+use crate::support::beside;
+
+const DEVICES: usize = 12;
+const LOGIN: &str = "sixteen-byte-key";
+const PASSWORD: &str = "firmware-Zq81-password";
+
+/// Lets every device connect until the campaign has these values.
+async fn connect_until(site: &Installation, devices: &[CwmpBox], expected: Value) {
+    eventually(TIMEOUT, async || {
+        for device in devices {
+            let mut events = vec!["2 PERIODIC".into()];
+            while !events.is_empty() {
+                device.session(events).await.map_err(|error| error.to_string())?;
+                events = device.act().await;
+            }
+        }
+        let shown = ctl_json(site, "campaign show update");
+        let matches = expected.as_object().unwrap().iter().all(|(key, value)| shown[key] == *value);
+        if matches { Ok(()) } else { Err(format!("expected {expected}: {shown}")) }
+    })
+    .await;
+}
+
+async fn until_stopped_campaigns(site: &Installation, expected: f64) {
+    eventually(TIMEOUT, async || {
+        let mut stopped = 0.0;
+        for node in &site.nodes {
+            stopped += node.metrics().await.sum("banyan_campaigns_stopped").expect("the metric");
+        }
+        if stopped == expected { Ok(()) } else { Err(stopped.to_string()) }
+    })
+    .await;
+}
+
+fn failed_devices(site: &Installation) -> Vec<String> {
+    let list = ctl_json(site, "device list --where campaign:update=failed");
+    list["devices"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|device| device["name"].as_str().unwrap().to_owned())
+        .collect()
+}
+
+#[test]
+#[ignore = "extended: large-clusters"]
+fn the_failed_devices_of_a_stopped_campaign_are_listed_and_retried() {
+    beside(Duration::from_secs(400), || async {
+        let mut site = Installation::init(Options::default()).await;
+        site.start_cluster().await;
+        let names: Vec<String> = (0..DEVICES).map(|number| format!("box-{number}")).collect();
+        let lines: String = names.iter().flat_map(|name| [name, ",", LOGIN, "\n"]).collect();
+        fs::write(site.path("devices.csv"), format!("name,password\n{lines}"))
+            .expect("the directory is writable");
+        site.ctl("device import devices.csv --protocol tr069");
+        let tunnel = Tunnel::open(&site.edges[0], 7547).await;
+        let device = |name: &String| {
+            let config = cwmp_box::Config {
+                serial: name.clone(),
+                user: name.clone(),
+                password: LOGIN.to_owned(),
+                ..Default::default()
+            };
+            CwmpBox::new(cwmp_box::Config { edge: tunnel.address.to_string(), ..config })
+        };
+        let devices: Vec<CwmpBox> = names.iter().map(device).collect();
+        let files = FileServer::start().await;
+        files.protect("ada", PASSWORD);
+
+        // The file is missing, so the first stage fails.
+        let arguments = format!("url={} username=ada password={PASSWORD}", files.url("/2.0"));
+        site.ctl(&format!("campaign start update --where protocol=tr069 --stages 25,100 --expect firmware=2.0 --command download {arguments}"));
+        connect_until(
+            &site,
+            &devices,
+            json!({ "state": "stopped", "failed": 3, "running": 0, "pending": 9 }),
+        )
+        .await;
+        until_stopped_campaigns(&site, 1.0).await;
+        let failed = failed_devices(&site);
+        assert_eq!(failed.len(), 3);
+        let shown = ctl_json(&site, &format!("device show {}", failed[0]));
+        assert!(
+            shown["campaigns"][0]["fault"].as_str().is_some_and(|fault| fault.starts_with("901")),
+            "{shown}"
+        );
+        assert!(site.ctl(&format!("audit --device {}", failed[0])).contains("command download"));
+
+        files.put("/2.0", "2.0\n");
+        site.stop_cluster(Signal::Kill).await;
+        site.start_cluster().await;
+        site.ctl(&format!("campaign retry update --where name={}", failed[0]));
+        assert_eq!(failed_devices(&site), failed[1..]);
+        let overlap = site.ctl("campaign start other --where protocol=tr069 --command reboot --dry-run");
+        assert!(
+            overlap.contains("10 of these devices are also pending or running in the campaign update"),
+            "{overlap}"
+        );
+        site.ctl("campaign pause update");
+        connect_until(&site, &devices, json!({ "state": "paused", "succeeded": 0, "running": 0 })).await;
+        sleep(Duration::from_secs(1)).await;
+        assert_eq!(files.fetch_count("/2.0"), 0);
+        site.ctl("campaign resume update");
+        connect_until(&site, &devices, json!({ "state": "finished", "succeeded": 10, "failed": 2 })).await;
+        until_stopped_campaigns(&site, 0.0).await;
+        site.ctl("campaign retry update");
+        connect_until(&site, &devices, json!({ "state": "finished", "succeeded": DEVICES, "failed": 0 }))
+            .await;
+        let downloads = |device: &CwmpBox| {
+            device.effects().iter().filter(|effect| matches!(effect, Effect::Downloaded(_))).count()
+        };
+        assert_eq!(devices.iter().map(downloads).collect::<Vec<_>>(), [1; DEVICES]);
+
+        let stored = site.administrator().get("/m2m/scls/mgmtObjs/update").await.expect(200);
+        assert!(
+            stored.text().contains("password=encrypted:") && !stored.text().contains(PASSWORD),
+            "{}",
+            stored.text()
+        );
+        assert!(site.cluster_services().all(|service| !service.log().contains(PASSWORD)));
+    });
+}

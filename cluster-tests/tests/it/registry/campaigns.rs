@@ -1,0 +1,254 @@
+//! Campaigns with a selector are decided at each contact (docs/campaigns.md).
+
+use std::time::{Duration, Instant};
+
+use banyan_testkit::wait::eventually;
+use cluster_tests::cluster::Cluster;
+use cluster_tests::cwmp_box::{self, CwmpBox, Effect, Quirks};
+use cluster_tests::device::Device;
+use cluster_tests::file_server::FileServer;
+use cluster_tests::repeat::value_of;
+use futures_util::future::join_all;
+use futures_util::{StreamExt, stream};
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+use super::{LIMIT, TIMEOUT, column, config, ctl, import, log_entries, numbered, tr069, try_ctl};
+use crate::support::{beside, busy, cluster, expect};
+
+/// Opens a session, and further ones until the device has reported its commands. A session that fails is repeated.
+async fn contact(device: &CwmpBox) {
+    let mut events = vec!["2 PERIODIC".into()];
+    while !events.is_empty() {
+        let until = Instant::now() + TIMEOUT;
+        while let Err(error) = device.session(events.drain(..)).await {
+            assert!(Instant::now() < until, "{error}");
+            sleep(Duration::from_millis(200)).await;
+        }
+        events = device.act().await;
+    }
+}
+
+fn downloads(device: &CwmpBox) -> usize {
+    device.effects().iter().filter(|effect| matches!(effect, Effect::Downloaded(_))).count()
+}
+
+async fn until_campaign(cluster: &Cluster, name: &str, expected: Value) -> Value {
+    eventually(2 * TIMEOUT, async || {
+        let shown = try_ctl(cluster, &format!("campaign show {name}")).await?;
+        let matches = expected.as_object().unwrap().iter().all(|(key, value)| shown[key] == *value);
+        if matches { Ok(shown) } else { Err(format!("expected {expected}: {shown}")) }
+    })
+    .await
+}
+
+/// Starts a campaign that installs version 2.0, and returns once every node knows its first stage.
+async fn start(cluster: &Cluster, files: &FileServer, name: &str, options: &str) {
+    files.put("/firmware", "2.0\n");
+    let url = files.url("/firmware");
+    let started = ctl(
+        cluster,
+        &format!("campaign start {name} {options} --expect firmware=2.0 --command download url={url}"),
+    )
+    .await;
+    until_campaign(cluster, name, json!({ "devices": started["matches"] })).await;
+    sleep(Duration::from_secs(1)).await;
+}
+
+async fn names_where(cluster: &Cluster, condition: &str) -> Vec<String> {
+    let list = ctl(cluster, &format!("device list --where {condition}")).await;
+    column(&list["devices"], "name").into_iter().map(str::to_owned).collect()
+}
+
+#[test]
+fn a_campaign_waits_for_a_device_and_checks_its_version_when_it_comes() {
+    beside(LIMIT, || async {
+        let cluster = cluster(config(1)).await;
+        let names = ["never-seen", "sleeps", "updated"];
+        import(&cluster, "tr069", &names).await;
+        let [never_seen, sleeps, updated] = names.map(|name| CwmpBox::new(tr069(&cluster, 0, name)));
+        contact(&sleeps).await;
+        contact(&updated).await;
+        let files = FileServer::start().await;
+        start(&cluster, &files, "c", "--where firmware!=3.0 --stages 100 --at-once 1").await;
+        assert_eq!(names_where(&cluster, "campaign:c=pending").await, names);
+
+        updated.change("Device.DeviceInfo.SoftwareVersion", "3.0");
+        contact(&updated).await;
+        contact(&sleeps).await;
+        until_campaign(&cluster, "c", json!({ "state": "running", "succeeded": 1, "running": 0 })).await;
+        contact(&never_seen).await;
+        until_campaign(&cluster, "c", json!({ "state": "finished", "succeeded": 2, "devices": 2 })).await;
+        assert_eq!([&never_seen, &sleeps, &updated].map(downloads), [1, 1, 0]);
+        assert_eq!(names_where(&cluster, "campaign:c=succeeded").await, names[..2]);
+        let error = try_ctl(&cluster, "device list --where campaign:d=failed").await.unwrap_err();
+        assert!(error.contains("no such campaign"), "{error}");
+    });
+}
+
+#[test]
+#[ignore = "gate"]
+fn devices_that_can_be_woken_wait_for_their_turn_although_they_connect() {
+    beside(LIMIT, || async {
+        let cluster = cluster(config(1)).await;
+        let names = numbered("box", 6);
+        import(&cluster, "tr069", &names).await;
+        let habits = Quirks { no_transfer_complete: true, ..Quirks::default() };
+        let device = |name: &String| CwmpBox::new(cwmp_box::Config { habits, ..tr069(&cluster, 0, name) });
+        let devices: Vec<CwmpBox> = names.iter().map(device).collect();
+        let files = FileServer::start().await;
+        tokio::select! {
+            _ = join_all(devices.iter().map(CwmpBox::run)) => {}
+            () = async {
+                for name in &names {
+                    eventually(TIMEOUT, async || try_ctl(&cluster, &format!("device wake {name}")).await).await;
+                }
+                start(&cluster, &files, "c", "--where protocol=tr069 --stages 100 --at-once 2").await;
+                until_campaign(&cluster, "c", json!({ "running": 2, "pending": 4 })).await;
+                for name in names_where(&cluster, "campaign:c=pending").await {
+                    ctl(&cluster, &format!("device wake {name}")).await;
+                }
+                sleep(Duration::from_secs(2)).await;
+                assert_eq!(names_where(&cluster, "campaign:c=running").await.len(), 2);
+            } => {}
+        }
+        assert_eq!(devices.iter().map(downloads).sum::<usize>(), 2);
+    });
+}
+
+#[test]
+#[ignore = "gate"]
+fn a_campaign_with_the_progress_of_release_0_4_0_continues() {
+    beside(LIMIT, || async {
+        let cluster = cluster(config(1)).await;
+        let names = ["done", "next"];
+        import(&cluster, "tr069", &names).await;
+        let devices = names.map(|name| CwmpBox::new(tr069(&cluster, 0, name)));
+        join_all(devices.iter().map(contact)).await;
+        let token = cluster.ctl(&["token", "create", "--for", "/m2m"], 0).await.expect("a token");
+        let authorization = format!("Bearer {}", token.trim());
+        let headers = [("authorization", authorization.as_str()), ("content-type", "application/json")];
+        let elements = |pairs: &[(&str, &str)]| -> Value {
+            pairs.iter().map(|(name, text)| (format!("{{urn:banyan:campaign}}{name}"), json!(text))).collect()
+        };
+        let mut campaign = elements(&[("where", "protocol=tr069"), ("command", "reboot")]);
+        (campaign["id"], campaign["moID"]) = (json!("old"), json!("campaign"));
+        let mut progress = elements(&[
+            ("devices", "2"),
+            ("begun", "1"),
+            ("succeeded", "1"),
+            ("roster", "stored"),
+            ("names", "1/next/"),
+        ]);
+        progress["id"] = json!("progress");
+        let mut operator = Device::new(cluster.edges(), "");
+        for (method, path, body, status) in [
+            ("POST", "", json!({ "mgmtObj": campaign }), 201),
+            ("POST", "/old", json!({ "parameters": progress }), 201),
+            (
+                "PUT",
+                "/old/searchStrings",
+                json!({ "searchStrings": { "searchString": ["banyan:campaign"] } }),
+                200,
+            ),
+        ] {
+            let path = format!("/m2m/scls/mgmtObjs{path}");
+            expect(
+                &path,
+                status,
+                operator.request(method, &path, &headers, body.to_string().as_bytes()).await,
+            );
+        }
+        eventually(TIMEOUT, async || {
+            join_all(devices.iter().map(contact)).await;
+            let shown = try_ctl(&cluster, "campaign show old").await?;
+            if shown["state"] == "finished" && shown["succeeded"] == 2 {
+                Ok(())
+            } else {
+                Err(shown.to_string())
+            }
+        })
+        .await;
+        let reboots =
+            |device: &CwmpBox| device.effects().iter().filter(|effect| **effect == Effect::Rebooted).count();
+        assert_eq!(devices.each_ref().map(reboots), [0, 1]);
+    });
+}
+
+/// Every device connects once in each simulated day, and cannot be woken.
+#[test]
+#[ignore = "extended: large-clusters"]
+fn a_campaign_reaches_each_sleeping_device_at_its_first_contact_while_leaders_and_edges_are_killed() {
+    const SESSIONS_MAX: usize = 16;
+    const KILLS: usize = 2;
+    let count = usize::try_from(value_of("BANYAN_CAMPAIGN_DEVICES", 300)).expect("a number of devices");
+    busy(LIMIT + Duration::from_secs(count as u64 / 2), || async {
+        let mut cluster = cluster(config(3)).await;
+        let names = numbered("box", count);
+        import(&cluster, "tr069", &names).await;
+        let device = |(number, name): (usize, &String)| CwmpBox::new(tr069(&cluster, number % 2, name));
+        let devices: Vec<CwmpBox> = names.iter().enumerate().map(device).collect();
+        let files = FileServer::start().await;
+        start(&cluster, &files, "c", "--where protocol=tr069 --stages 10,100").await;
+
+        let entries = log_entries(&cluster).await;
+        sleep(Duration::from_secs(5)).await;
+        let written = log_entries(&cluster).await - entries;
+        assert!(written < 50.0, "{written} log entries while all devices wait");
+
+        // Only the first stage is open during the first day, because its results arrive at the end of that day.
+        let day = stream::iter(&devices).for_each_concurrent(SESSIONS_MAX, async |device| {
+            device.session(["1 BOOT"]).await.expect("a session");
+        });
+        day.await;
+        let first_stage = until_campaign(&cluster, "c", json!({ "succeeded": 0 })).await;
+        let mut received = 0_usize;
+        for device in &devices {
+            let events = device.act().await;
+            if !events.is_empty() {
+                received += 1;
+                device.session(events).await.expect("a session");
+            }
+        }
+        assert!(received.abs_diff(count / 10) <= count / 100, "{received} devices: {first_stage}");
+        until_campaign(&cluster, "c", json!({ "succeeded": received, "stage": 100 })).await;
+        sleep(Duration::from_secs(1)).await;
+
+        let day = stream::iter(&devices).for_each_concurrent(SESSIONS_MAX, contact);
+        let kills = async {
+            for (kill, leader_of) in ["/m2m/scls/mgmtObjs/c", "/m2m/scls/box-00001"].into_iter().enumerate() {
+                while files.fetch_count("/firmware") < count * (kill + 1) / (KILLS + 2) {
+                    sleep(Duration::from_millis(50)).await;
+                }
+                let leader = cluster.leader(leader_of).await;
+                cluster.kill_edge(kill);
+                cluster.kill_node(leader);
+                cluster.start_all();
+                cluster.wait_ready().await;
+            }
+        };
+        tokio::join!(day, kills);
+
+        // A command is sent at most once, so one whose edge dies between marking and sending it is lost, and stays running.
+        assert_eq!(devices.iter().map(downloads).max(), Some(1));
+        let mut lost: Vec<&String> = names
+            .iter()
+            .zip(&devices)
+            .filter(|(_, device)| downloads(device) == 0)
+            .map(|(name, _)| name)
+            .collect();
+        lost.sort();
+        eprintln!(
+            "{count} devices, {received} in the first stage, {} commands lost with their edges",
+            lost.len()
+        );
+        assert!(lost.len() <= KILLS * SESSIONS_MAX, "{lost:?}");
+        until_campaign(
+            &cluster,
+            "c",
+            json!({ "succeeded": count - lost.len(), "running": lost.len(), "pending": 0 }),
+        )
+        .await;
+        assert_eq!(names_where(&cluster, "campaign:c=running").await.iter().collect::<Vec<_>>(), lost);
+    });
+}

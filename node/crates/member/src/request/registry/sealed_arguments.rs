@@ -1,0 +1,172 @@
+//! Encrypts the secret arguments of campaigns, such as the password of a download (docs/campaigns.md).
+//!
+//! A campaign's argument is sealed for the campaign's creator before it enters the log, and sealed again for each device in the device's
+//! execInstance. Only an edge receives the plain text. Whoever copies a sealed text into another campaign or command gains nothing.
+
+use super::Failure;
+use crate::{
+    request::{OpenRequest, RequestRouter},
+    security::DeviceSecrets,
+};
+use banyan_model::{
+    Body, Method, Value, command_values,
+    query::{DeviceState, OpenCommand},
+    value::Element,
+};
+use banyan_proto::{release::LaterFeature, v1};
+use banyan_registry::{campaign::elements, values};
+use data_encoding::BASE64URL_NOPAD;
+use std::time::Instant;
+
+const PREFIX: &str = "encrypted:";
+const ARGUMENTS: &str = "execReqArgs";
+
+/// Returns true if one of these arguments is sealed.
+pub(crate) fn has_sealed(arguments: &[(String, String)]) -> bool {
+    arguments.iter().any(|(name, text)| is_sealed(name, text))
+}
+
+/// Returns true if a command of a device has a sealed argument.
+pub(in crate::request) fn has_sealed_arguments(state: &DeviceState) -> bool {
+    let mut arguments = state
+        .commands
+        .iter()
+        .flat_map(|command| command_values::pairs(command.representation.get(ARGUMENTS)));
+    arguments.any(|(name, text)| is_sealed(name, text))
+}
+
+fn is_sealed(name: &str, text: &str) -> bool {
+    text.starts_with(PREFIX) && values::is_secret(name)
+}
+
+/// Returns the name and the value of a campaign's argument that must be sealed.
+fn plain_secret(element: &Element) -> Option<(&str, &str)> {
+    let is_argument = element.name == "argument" && element.namespace == elements::NAMESPACE;
+    let (name, text) = element.text.split_once('=').filter(|_| is_argument)?;
+    Some((name.trim(), text.trim()))
+        .filter(|(name, text)| values::is_secret(name) && !text.is_empty() && !is_sealed(name, text))
+}
+
+// No device has a name with a slash, so neither of these can open a device's credential.
+fn for_campaign(creator: &str) -> String {
+    format!("campaign/{creator}")
+}
+
+fn for_device(device: &str) -> String {
+    format!("command/{device}")
+}
+
+fn seal(secrets: &DeviceSecrets, owner: &str, text: &str) -> Result<String, Failure> {
+    let sealed =
+        secrets.seal(owner, &v1::DeviceSecret { password: text.to_owned(), ..Default::default() })?;
+    Ok(format!("{PREFIX}{}", BASE64URL_NOPAD.encode(&sealed.sealed)))
+}
+
+fn open(secrets: &DeviceSecrets, owner: &str, name: &str, text: &str) -> Result<String, Failure> {
+    let bytes = BASE64URL_NOPAD.decode(text.trim_start_matches(PREFIX).as_bytes()).unwrap_or_default();
+    let sealed = v1::SealedSecret { sealed: bytes.into(), ..Default::default() };
+    if !secrets.can_open(owner, &sealed) {
+        return Err(Failure::Rejected(format!(
+            "{name}: the value was encrypted for another creator or with another data key; give the campaign the plain value"
+        )));
+    }
+    Ok(secrets.open(owner, sealed)?.secret.unwrap_or_default().password)
+}
+
+impl RequestRouter {
+    /// Seals the secret arguments in a write to a campaign, and then calls `write`.
+    pub(in crate::request) fn seal_arguments(
+        &self,
+        mut open: OpenRequest,
+        write: fn(&RequestRouter, OpenRequest),
+    ) {
+        let has_secret = matches!(&open.request.body, Body::Representation(body) if body.elements().iter().any(|one| plain_secret(one).is_some()));
+        if !has_secret
+            || !self.has_registry()
+            || !open.shard.group().uses_later(LaterFeature::FleetOperations)
+        {
+            return write(self, open);
+        }
+        let router = self.clone();
+        crate::task::spawn(async move {
+            match router.seal_in(&mut open).await {
+                Ok(()) => write(&router, open),
+                // Campaigns have always worked without `keys.kek`.
+                Err(Failure::Rejected(why)) => {
+                    tracing::warn!(why, "the secret arguments of a campaign are stored without encryption");
+                    write(&router, open);
+                }
+                Err(failure) => open.ticket.answer(failure.encode(open.responsible)),
+            }
+        });
+    }
+
+    async fn seal_in(&self, open: &mut OpenRequest) -> Result<(), Failure> {
+        let secrets = self.device_secrets(open.deadline).await?;
+        let request = &mut open.request;
+        let stored =
+            if request.method == Method::Update { open.shard.resource(&request.target)? } else { None };
+        let owner =
+            for_campaign(stored.as_ref().map_or(&request.requesting_entity.0, |stored| &stored.creator));
+        let Body::Representation(body) = &mut request.body else { return Ok(()) };
+        let Some(Value::Any(mut all)) = body.get(elements::ATTRIBUTE).cloned() else { return Ok(()) };
+        for element in &mut all.children {
+            if let Some((name, text)) = plain_secret(element) {
+                element.text = format!("{name}={}", seal(secrets, &owner, text)?);
+            }
+        }
+        body.set(elements::ATTRIBUTE, Value::Any(all));
+        Ok(())
+    }
+
+    /// Returns the arguments of a campaign for an execInstance: sealed for a device, or in plain text for any other reader.
+    pub(crate) async fn reseal(
+        &self,
+        arguments: &[(String, String)],
+        creator: &str,
+        device: Option<&str>,
+        deadline: Instant,
+    ) -> Result<Vec<(String, String)>, Failure> {
+        let mut arguments = arguments.to_vec();
+        for (name, text) in &mut arguments {
+            if is_sealed(name, text) {
+                let secrets = self.device_secrets(deadline).await?;
+                let plain = open(secrets, &for_campaign(creator), name, text)?;
+                *text = match device {
+                    Some(device) => seal(secrets, &for_device(device), &plain)?,
+                    None => plain,
+                };
+            }
+        }
+        Ok(arguments)
+    }
+
+    /// Opens the arguments of commands for an edge. An unsent command whose arguments cannot be opened now is left out.
+    pub(in crate::request) async fn open_commands(&self, commands: &mut Vec<OpenCommand>, deadline: Instant) {
+        for mut command in std::mem::take(commands) {
+            let opened = self.open_command(&mut command, deadline).await;
+            match opened {
+                Err(error) if command.representation.text("execStatus") == Some("INITIATED") => {
+                    tracing::warn!(command = %command.path, %error, "held back a command: cannot decrypt its arguments");
+                }
+                _ => commands.push(command),
+            }
+        }
+    }
+
+    async fn open_command(&self, command: &mut OpenCommand, deadline: Instant) -> Result<(), Failure> {
+        let pairs = command_values::pairs(command.representation.get(ARGUMENTS));
+        let mut arguments: Vec<_> = pairs.map(|(name, text)| (name.to_owned(), text.to_owned())).collect();
+        let Some(device) = command.path.segments().get(1).filter(|_| has_sealed(&arguments)) else {
+            return Ok(());
+        };
+        let secrets = self.device_secrets(deadline).await?;
+        for (name, text) in &mut arguments {
+            if is_sealed(name, text) {
+                *text = open(secrets, &for_device(device), name, text)?;
+            }
+        }
+        command.representation.set(ARGUMENTS, command_values::arguments(arguments));
+        Ok(())
+    }
+}
