@@ -11,6 +11,7 @@ mod histories;
 mod identity;
 mod large_deletion;
 mod listeners;
+mod live_clients;
 mod messages;
 mod migration;
 mod mixed_times;

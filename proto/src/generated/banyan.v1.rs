@@ -10333,6 +10333,9 @@ pub struct FeedJoin {
     pub selectors: ::prost::alloc::vec::Vec<TopicSelector>,
     #[prost(uint32, tag = "4")]
     pub credit: u32,
+    /// For the operator; it may be truncated.
+    #[prost(string, tag = "5")]
+    pub client_id: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FeedAck {
@@ -10857,6 +10860,919 @@ pub mod broker_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "banyan.v1.Broker";
     impl<T> tonic::server::NamedService for BrokerServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LiveEdgesRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LiveEdges {
+    #[prost(message, repeated, tag = "1")]
+    pub edges: ::prost::alloc::vec::Vec<LiveEdge>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LiveEdge {
+    /// As in MqttConnectionId.
+    #[prost(fixed64, tag = "1")]
+    pub id: u64,
+    /// Empty if the edge has a feed or recorded connections, but no `Serve` stream to this node.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+}
+/// An empty field selects every client.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClientSelector {
+    #[prost(string, tag = "1")]
+    pub client_id: ::prost::alloc::string::String,
+    /// The name of the client's application or scl, or its user name.
+    #[prost(string, tag = "2")]
+    pub device: ::prost::alloc::string::String,
+    /// The address of the session's container.
+    #[prost(string, tag = "3")]
+    pub session: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LiveRequest {
+    #[prost(fixed64, tag = "1")]
+    pub edge: u64,
+    /// The node's number for the request, which the reply repeats.
+    #[prost(uint64, tag = "2")]
+    pub number: u64,
+    #[prost(oneof = "live_request::Kind", tags = "3, 4, 5")]
+    pub kind: ::core::option::Option<live_request::Kind>,
+}
+/// Nested message and enum types in `LiveRequest`.
+pub mod live_request {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Kind {
+        #[prost(message, tag = "3")]
+        List(super::LiveClientQuery),
+        #[prost(message, tag = "4")]
+        Disconnect(super::LiveDisconnect),
+        #[prost(message, tag = "5")]
+        Trace(super::TracePoll),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LiveReply {
+    #[prost(message, optional, tag = "1")]
+    pub edge: ::core::option::Option<LiveEdge>,
+    #[prost(uint64, tag = "2")]
+    pub number: u64,
+    #[prost(oneof = "live_reply::Kind", tags = "3, 4, 5, 6")]
+    pub kind: ::core::option::Option<live_reply::Kind>,
+}
+/// Nested message and enum types in `LiveReply`.
+pub mod live_reply {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Kind {
+        #[prost(message, tag = "3")]
+        Clients(super::LiveClientPage),
+        /// False if the connection had already ended.
+        #[prost(bool, tag = "4")]
+        Disconnected(bool),
+        #[prost(message, tag = "5")]
+        Packets(super::TracedPackets),
+        /// The reason why the edge has not executed the request.
+        #[prost(string, tag = "6")]
+        Rejected(::prost::alloc::string::String),
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LiveClientQuery {
+    #[prost(message, optional, tag = "1")]
+    pub selector: ::core::option::Option<ClientSelector>,
+    /// Only connections with a higher serial number.
+    #[prost(uint64, tag = "2")]
+    pub after: u64,
+    #[prost(uint32, tag = "3")]
+    pub limit: u32,
+    /// Lists the subscriptions, and counts the stored part of the backlog.
+    #[prost(bool, tag = "4")]
+    pub with_details: bool,
+}
+/// By ascending serial number. If `next` is not 0, it is the `after` of the next page.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LiveClientPage {
+    #[prost(message, repeated, tag = "1")]
+    pub clients: ::prost::alloc::vec::Vec<LiveClient>,
+    #[prost(uint64, tag = "2")]
+    pub next: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LiveClient {
+    #[prost(uint64, tag = "1")]
+    pub serial: u64,
+    #[prost(string, tag = "2")]
+    pub client_id: ::prost::alloc::string::String,
+    /// Empty unless a password has authenticated it.
+    #[prost(string, tag = "3")]
+    pub user: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub entity: ::prost::alloc::string::String,
+    /// Empty unless the entity is an application or an scl.
+    #[prost(string, tag = "5")]
+    pub device: ::prost::alloc::string::String,
+    #[prost(string, tag = "6")]
+    pub session: ::prost::alloc::string::String,
+    #[prost(string, tag = "7")]
+    pub address: ::prost::alloc::string::String,
+    #[prost(string, tag = "8")]
+    pub version: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "9")]
+    pub keep_alive_seconds: u64,
+    #[prost(sint64, tag = "10")]
+    pub connected_ms: i64,
+    #[prost(bool, tag = "11")]
+    pub is_persistent: bool,
+    #[prost(uint64, tag = "12")]
+    pub subscription_count: u64,
+    #[prost(message, repeated, tag = "13")]
+    pub subscriptions: ::prost::alloc::vec::Vec<ListedSubscription>,
+    #[prost(uint64, tag = "14")]
+    pub in_flight: u64,
+    #[prost(uint64, tag = "15")]
+    pub in_flight_max: u64,
+    #[prost(uint64, tag = "16")]
+    pub backlog: u64,
+    /// True if stored messages are waiting that `backlog` does not include.
+    #[prost(bool, tag = "17")]
+    pub has_uncounted: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListedSubscription {
+    #[prost(string, tag = "1")]
+    pub filter: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub qos: u32,
+}
+/// The node writes the audit record before it passes the request on.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LiveDisconnect {
+    #[prost(uint64, tag = "1")]
+    pub serial: u64,
+    #[prost(message, optional, tag = "2")]
+    pub actor: ::core::option::Option<Actor>,
+    #[prost(string, tag = "3")]
+    pub client_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub device: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub address: ::prost::alloc::string::String,
+}
+/// Starts or continues a trace, and takes its packets. An edge ends a trace that is no longer polled.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TracePoll {
+    #[prost(fixed64, tag = "1")]
+    pub id: u64,
+    #[prost(message, optional, tag = "2")]
+    pub selector: ::core::option::Option<ClientSelector>,
+    #[prost(bool, tag = "3")]
+    pub is_last: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TracedPackets {
+    #[prost(message, repeated, tag = "1")]
+    pub packets: ::prost::alloc::vec::Vec<TracedPacket>,
+    /// The number of packets since the last poll that did not fit into the edge's buffer.
+    #[prost(uint64, tag = "2")]
+    pub dropped: u64,
+    /// True if this poll has started the trace.
+    #[prost(bool, tag = "3")]
+    pub is_new: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TracedPacket {
+    #[prost(sint64, tag = "1")]
+    pub at_ms: i64,
+    #[prost(string, tag = "2")]
+    pub client_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub address: ::prost::alloc::string::String,
+    #[prost(enumeration = "TraceDirection", tag = "4")]
+    pub direction: i32,
+    /// Never a secret.
+    #[prost(string, tag = "5")]
+    pub text: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OfflineSessionQuery {
+    #[prost(message, optional, tag = "1")]
+    pub selector: ::core::option::Option<ClientSelector>,
+    /// Only sessions with a higher key.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub after: ::prost::bytes::Bytes,
+    #[prost(uint32, tag = "3")]
+    pub limit: u32,
+    #[prost(bool, tag = "4")]
+    pub with_details: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct OfflineSessionPage {
+    /// By ascending key.
+    #[prost(message, repeated, tag = "1")]
+    pub sessions: ::prost::alloc::vec::Vec<OfflineSession>,
+    /// If not empty, the page is complete only up to this key.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub until: ::prost::bytes::Bytes,
+    /// The shards that the page covers.
+    #[prost(uint64, repeated, tag = "3")]
+    pub shards: ::prost::alloc::vec::Vec<u64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct OfflineSession {
+    /// The key of the session's timer, which has the same order in every shard.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(message, optional, tag = "2")]
+    pub session: ::core::option::Option<Path>,
+    #[prost(string, tag = "3")]
+    pub client_id: ::prost::alloc::string::String,
+    /// The application or scl that holds the session; for a member of a space, the root.
+    #[prost(string, tag = "4")]
+    pub owner: ::prost::alloc::string::String,
+    #[prost(sint64, tag = "5")]
+    pub disconnected_ms: i64,
+    #[prost(sint64, tag = "6")]
+    pub expires_ms: i64,
+    #[prost(uint64, tag = "7")]
+    pub subscription_count: u64,
+    #[prost(message, repeated, tag = "8")]
+    pub subscriptions: ::prost::alloc::vec::Vec<ListedSubscription>,
+    #[prost(uint64, tag = "9")]
+    pub in_flight: u64,
+}
+/// Selects the groups whose names are above `after`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SharedGroupQuery {
+    #[prost(string, tag = "1")]
+    pub after: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub limit: u32,
+}
+/// By ascending name. If `until` is not empty, the page is complete only up to this name.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SharedGroupPage {
+    #[prost(message, repeated, tag = "1")]
+    pub parts: ::prost::alloc::vec::Vec<SharedGroupPart>,
+    #[prost(string, tag = "2")]
+    pub until: ::prost::alloc::string::String,
+    #[prost(uint64, repeated, tag = "3")]
+    pub shards: ::prost::alloc::vec::Vec<u64>,
+}
+/// The state of a group in one shard.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SharedGroupPart {
+    /// As in MqttGroupId.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "2")]
+    pub members: ::prost::alloc::vec::Vec<SharedGroupMember>,
+    #[prost(uint64, tag = "3")]
+    pub backlog: u64,
+    #[prost(bool, tag = "4")]
+    pub has_uncounted: bool,
+    /// The age of the oldest message that no member has acknowledged.
+    #[prost(uint64, tag = "5")]
+    pub lag_ms: u64,
+    #[prost(uint64, tag = "6")]
+    pub member_count: u64,
+    #[prost(uint64, tag = "7")]
+    pub in_flight: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SharedGroupMember {
+    #[prost(string, tag = "1")]
+    pub client_id: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub in_flight: u64,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum TraceDirection {
+    /// Not a packet, but an event such as the end of the connection.
+    None = 0,
+    In = 1,
+    Out = 2,
+}
+impl TraceDirection {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::None => "TRACE_DIRECTION_NONE",
+            Self::In => "TRACE_DIRECTION_IN",
+            Self::Out => "TRACE_DIRECTION_OUT",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "TRACE_DIRECTION_NONE" => Some(Self::None),
+            "TRACE_DIRECTION_IN" => Some(Self::In),
+            "TRACE_DIRECTION_OUT" => Some(Self::Out),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod live_clients_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    #[derive(Debug, Clone)]
+    pub struct LiveClientsClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl LiveClientsClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> LiveClientsClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> LiveClientsClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            LiveClientsClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Every edge with MQTT listeners keeps this stream open to every node. Its first message has only `edge`.
+        pub async fn serve(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::LiveReply>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::LiveRequest>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/banyan.v1.LiveClients/Serve",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("banyan.v1.LiveClients", "Serve"));
+            self.inner.streaming(req, path, codec).await
+        }
+        /// Lists the MQTT edges that the node knows of.
+        pub async fn edges(
+            &mut self,
+            request: impl tonic::IntoRequest<super::LiveEdgesRequest>,
+        ) -> std::result::Result<tonic::Response<super::LiveEdges>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/banyan.v1.LiveClients/Edges",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("banyan.v1.LiveClients", "Edges"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Passes a request to an edge. Fails with UNAVAILABLE if the edge does not respond.
+        pub async fn relay(
+            &mut self,
+            request: impl tonic::IntoRequest<super::LiveRequest>,
+        ) -> std::result::Result<tonic::Response<super::LiveReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/banyan.v1.LiveClients/Relay",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("banyan.v1.LiveClients", "Relay"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the offline sessions of the shards that the node leads.
+        pub async fn sessions(
+            &mut self,
+            request: impl tonic::IntoRequest<super::OfflineSessionQuery>,
+        ) -> std::result::Result<
+            tonic::Response<super::OfflineSessionPage>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/banyan.v1.LiveClients/Sessions",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("banyan.v1.LiveClients", "Sessions"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the shared subscriptions that those shards are distributing.
+        pub async fn groups(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SharedGroupQuery>,
+        ) -> std::result::Result<
+            tonic::Response<super::SharedGroupPage>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/banyan.v1.LiveClients/Groups",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("banyan.v1.LiveClients", "Groups"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod live_clients_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with LiveClientsServer.
+    #[async_trait]
+    pub trait LiveClients: std::marker::Send + std::marker::Sync + 'static {
+        /// Server streaming response type for the Serve method.
+        type ServeStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::LiveRequest, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Every edge with MQTT listeners keeps this stream open to every node. Its first message has only `edge`.
+        async fn serve(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::LiveReply>>,
+        ) -> std::result::Result<tonic::Response<Self::ServeStream>, tonic::Status>;
+        /// Lists the MQTT edges that the node knows of.
+        async fn edges(
+            &self,
+            request: tonic::Request<super::LiveEdgesRequest>,
+        ) -> std::result::Result<tonic::Response<super::LiveEdges>, tonic::Status>;
+        /// Passes a request to an edge. Fails with UNAVAILABLE if the edge does not respond.
+        async fn relay(
+            &self,
+            request: tonic::Request<super::LiveRequest>,
+        ) -> std::result::Result<tonic::Response<super::LiveReply>, tonic::Status>;
+        /// Lists the offline sessions of the shards that the node leads.
+        async fn sessions(
+            &self,
+            request: tonic::Request<super::OfflineSessionQuery>,
+        ) -> std::result::Result<
+            tonic::Response<super::OfflineSessionPage>,
+            tonic::Status,
+        >;
+        /// Lists the shared subscriptions that those shards are distributing.
+        async fn groups(
+            &self,
+            request: tonic::Request<super::SharedGroupQuery>,
+        ) -> std::result::Result<tonic::Response<super::SharedGroupPage>, tonic::Status>;
+    }
+    #[derive(Debug)]
+    pub struct LiveClientsServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> LiveClientsServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for LiveClientsServer<T>
+    where
+        T: LiveClients,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/banyan.v1.LiveClients/Serve" => {
+                    #[allow(non_camel_case_types)]
+                    struct ServeSvc<T: LiveClients>(pub Arc<T>);
+                    impl<
+                        T: LiveClients,
+                    > tonic::server::StreamingService<super::LiveReply> for ServeSvc<T> {
+                        type Response = super::LiveRequest;
+                        type ResponseStream = T::ServeStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<tonic::Streaming<super::LiveReply>>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as LiveClients>::serve(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ServeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/banyan.v1.LiveClients/Edges" => {
+                    #[allow(non_camel_case_types)]
+                    struct EdgesSvc<T: LiveClients>(pub Arc<T>);
+                    impl<
+                        T: LiveClients,
+                    > tonic::server::UnaryService<super::LiveEdgesRequest>
+                    for EdgesSvc<T> {
+                        type Response = super::LiveEdges;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::LiveEdgesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as LiveClients>::edges(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = EdgesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/banyan.v1.LiveClients/Relay" => {
+                    #[allow(non_camel_case_types)]
+                    struct RelaySvc<T: LiveClients>(pub Arc<T>);
+                    impl<T: LiveClients> tonic::server::UnaryService<super::LiveRequest>
+                    for RelaySvc<T> {
+                        type Response = super::LiveReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::LiveRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as LiveClients>::relay(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RelaySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/banyan.v1.LiveClients/Sessions" => {
+                    #[allow(non_camel_case_types)]
+                    struct SessionsSvc<T: LiveClients>(pub Arc<T>);
+                    impl<
+                        T: LiveClients,
+                    > tonic::server::UnaryService<super::OfflineSessionQuery>
+                    for SessionsSvc<T> {
+                        type Response = super::OfflineSessionPage;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::OfflineSessionQuery>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as LiveClients>::sessions(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SessionsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/banyan.v1.LiveClients/Groups" => {
+                    #[allow(non_camel_case_types)]
+                    struct GroupsSvc<T: LiveClients>(pub Arc<T>);
+                    impl<
+                        T: LiveClients,
+                    > tonic::server::UnaryService<super::SharedGroupQuery>
+                    for GroupsSvc<T> {
+                        type Response = super::SharedGroupPage;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SharedGroupQuery>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as LiveClients>::groups(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GroupsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for LiveClientsServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "banyan.v1.LiveClients";
+    impl<T> tonic::server::NamedService for LiveClientsServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

@@ -4,6 +4,7 @@
 //! - [`Position`]: how far a subscriber has got in every slot
 //! - [`Trie`]: finds the patterns that match an address
 //! - [`apply`]: the changes that a batch of messages and session operations makes
+//! - [`listing`]: the offline sessions, and the limits of the operator's listings
 //! - [`queue`]: the messages that outlast the limits of their container
 //! - [`records`]: the stored sessions, and the indexes that a leader reads
 //! - [`remote_copies`]: the last known state of accessRights on other SCLs
@@ -15,6 +16,7 @@
 
 pub mod address;
 pub mod apply;
+pub mod listing;
 mod position;
 pub mod queue;
 pub mod records;

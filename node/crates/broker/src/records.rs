@@ -45,7 +45,7 @@ pub(crate) const COPIES: &[u8] = b"a";
 /// The name of the container that holds the sessions of an entity.
 pub const SESSIONS: &str = "$mqtt";
 
-const TIMERS: u8 = b't';
+pub(crate) const TIMERS: u8 = b't';
 const CONNECTIONS: u8 = b'e';
 pub(crate) const COPIES_INDEX: u8 = b'a';
 

@@ -9,6 +9,8 @@ mod fleet;
 mod nodes;
 mod registry;
 mod resources;
+
+pub(crate) use broker::until_failure;
 mod state;
 
 pub use nodes::ShardPlace;

@@ -24,6 +24,15 @@ pub use crate::registry::{
 pub use crate::remote_clock::{NodeClocks, RemoteClock};
 pub use crate::usage::{USAGE_TIMEOUT, UsageLine, UsageReport};
 
+/// The operator's access to MQTT clients.
+pub mod live {
+    pub use crate::live::{
+        ClientPage, ClientRow, Disconnection, GroupPage, GroupRow, LiveClients, LiveError, MemberRow,
+        PacketRow, PageRequest, SessionPage, SessionRow, SubscriptionRow, Trace, TraceBatch, check_selects,
+        merged, serve_requests,
+    };
+}
+
 /// Like [`Client::observe`], but the watch receives a message only after it has reserved memory for it.
 ///
 /// # Errors

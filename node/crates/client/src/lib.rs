@@ -33,6 +33,7 @@ mod client;
 mod failover;
 pub mod keys;
 mod known_scls;
+mod live;
 pub mod observe;
 mod one_request;
 mod operator;

@@ -44,7 +44,7 @@ pub use dtls::{DtlsListener, KeyFuture, PskLookup};
 pub use formats::{OCTETS, TEXT};
 pub use link::Link;
 pub use link_error::LinkError;
-pub use message::{Code, FormatError, Kind, Message};
+pub use message::{Code, FormatError, Kind, Message, method_name};
 pub use outgoing::CoapTransport;
 pub use proof::UNPROVED_BYTES_MAX;
 pub use psk_owner::PskOwner;

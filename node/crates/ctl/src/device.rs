@@ -12,7 +12,7 @@ mod wakes;
 mod wide;
 
 use crate::{
-    CtlError, NodeArguments,
+    CtlError, NodeArguments, client,
     edges::{connected, time},
     output::Output,
     registry::{self, failed},
@@ -25,7 +25,7 @@ use banyan_model::{
     query::{DEVICE_INFO, OpenCommand},
 };
 use banyan_program::clock;
-use banyan_proto::v1::{DeviceView, RefusedDevice};
+use banyan_proto::v1::{ClientSelector, DeviceView, RefusedDevice};
 use banyan_registry::Protocol;
 use clap::{Args, Subcommand};
 use list::List;
@@ -66,10 +66,12 @@ pub(crate) enum Command {
         node: NodeArguments,
     },
     /// Wake a device and show the messages of its session, without passwords
+    ///
+    /// For an MQTT device, shows its packets like `banyan ctl client trace --device`.
     Trace {
-        /// ID of the device's scl
+        /// Name of the device
         scl: String,
-        /// Timeout in seconds for the session to finish
+        /// Timeout in seconds for the session to finish; for MQTT, the duration of the trace
         #[arg(long, default_value_t = 300)]
         seconds: u32,
         #[command(flatten)]
@@ -138,7 +140,7 @@ pub(crate) async fn run(command: Command, output: Output) -> Result<(), CtlError
         Command::Show { scl, node } => show(&scl, &node, output).await,
         Command::List(list) => list::list(list, output).await,
         Command::Wake { scl, seconds, node } => open_session(&scl, false, seconds, &node, output).await,
-        Command::Trace { scl, seconds, node } => open_session(&scl, true, seconds, &node, output).await,
+        Command::Trace { scl, seconds, node } => trace(scl, seconds, &node, output).await,
         Command::Import(file) => import::import(file, output).await,
         Command::Add(add) => secrets::add(add, output).await,
         Command::Rotate(rotate) => secrets::rotate(rotate, output).await,
@@ -234,6 +236,22 @@ async fn show(scl: &str, node: &NodeArguments, output: Output) -> Result<(), Ctl
         }
         text + &history
     })
+}
+
+async fn trace(name: String, seconds: u32, node: &NodeArguments, output: Output) -> Result<(), CtlError> {
+    let (_, registry) = registry::open(node).await?;
+    let view = if registry.is_in_use() { registry.device(&name).await.map_err(failed)? } else { None };
+    match view.and_then(|view| view.record).map(|record| Protocol::stored(&record.protocol)) {
+        Some(Protocol::Mqtt) => {
+            let selector = ClientSelector { device: name, ..ClientSelector::default() };
+            client::trace(selector, seconds, client::PACKETS_DEFAULT, node, output).await
+        }
+        Some(protocol) if !protocol.is_managed() => Err(CtlError::NotPlaced(format!(
+            "{name} uses {}, which cannot be traced; `banyan ctl device show` lists its rejected requests",
+            protocol.name()
+        ))),
+        _ => open_session(&name, true, seconds, node, output).await,
+    }
 }
 
 /// Asks a device to open a session, and prints the session's messages if `is_traced` is set.

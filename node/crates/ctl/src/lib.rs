@@ -7,6 +7,7 @@ mod backup;
 mod campaign;
 pub mod certs;
 mod check;
+mod client;
 mod definitions;
 mod device;
 mod device_ca;
@@ -191,6 +192,11 @@ enum Command {
     /// Import, find, block and configure devices, and execute commands on them
     #[command(subcommand)]
     Device(device::Command),
+    /// List, show, disconnect and trace MQTT clients
+    ///
+    /// Example: banyan ctl client show plug-1
+    #[command(subcommand)]
+    Client(client::Command),
     /// Add gateways
     #[command(subcommand)]
     Gateway(gateway::Command),
@@ -574,6 +580,7 @@ async fn run_command(arguments: Arguments) -> Result<(), CtlError> {
         Command::Usage { node, top } => usage::run(&node, top, output).await?,
         Command::Saf { node } => saf::run(&node, output).await?,
         Command::Device(command) => device::run(command, output).await?,
+        Command::Client(command) => client::run(command, output).await?,
         Command::Gateway(command) => gateway::run(command, output).await?,
         Command::Preset(command) => preset::run(command, output).await?,
         Command::Object(command) => object::run(command, output).await?,

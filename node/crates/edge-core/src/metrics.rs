@@ -130,10 +130,11 @@ impl CreationCounters {
 
 /// Increments a gauge, and decrements it when dropped.
 #[derive(Debug)]
-pub(crate) struct GaugeGuard<G: Borrow<Gauge>>(G);
+pub struct GaugeGuard<G: Borrow<Gauge>>(G);
 
 impl<G: Borrow<Gauge>> GaugeGuard<G> {
-    pub(crate) fn of(gauge: G) -> GaugeGuard<G> {
+    /// Increments the gauge.
+    pub fn of(gauge: G) -> GaugeGuard<G> {
         gauge.borrow().inc();
         GaugeGuard(gauge)
     }

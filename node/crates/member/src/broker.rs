@@ -1,14 +1,17 @@
 //! The node's part of the MQTT broker that is not replicated (docs/decisions/0090).
 //!
 //! `feed` serves the stream of one edge, `read` returns stored messages, `group` distributes the messages of a shared
-//! subscription, and `timers` publishes wills and ends the connections of edges that are gone.
+//! subscription, and `timers` publishes wills and ends the connections of edges that are gone. `relay` and `offline` serve
+//! the operator.
 
 mod feed;
 mod group;
+mod offline;
 mod read;
+mod relay;
 mod timers;
 
-use crate::request::RequestRouter;
+use crate::{request::RequestRouter, subtree::ShardHandle};
 use parking_lot::Mutex;
 use std::{
     collections::HashMap,
@@ -27,11 +30,17 @@ pub(crate) struct Broker {
     /// When the last frame of each edge arrived.
     heard: Arc<Mutex<HashMap<u64, Instant>>>,
     groups: group::Groups,
+    relay: relay::Relay,
 }
 
 impl Broker {
     pub(crate) fn new(router: RequestRouter) -> Broker {
-        Broker { router, heard: Arc::default(), groups: group::Groups::default() }
+        Broker {
+            router,
+            heard: Arc::default(),
+            groups: group::Groups::default(),
+            relay: relay::Relay::default(),
+        }
     }
 
     /// Runs the timers of all shards while the cluster accepts writes, until `stopping` becomes true.
@@ -40,7 +49,7 @@ impl Broker {
     }
 
     async fn run_timers(&self, stopping: watch::Receiver<bool>) {
-        let serve = |shard: crate::subtree::ShardHandle| {
+        let serve = |shard: ShardHandle| {
             let released = shard.released();
             let mut stopping = stopping.clone();
             let timers = timers::run(self.clone(), shard);
@@ -54,6 +63,12 @@ impl Broker {
         };
         let on_panic = |panic| tracing::error!(%panic, "MQTT timer task panicked");
         self.router.shards().run_each(stopping.clone(), serve, on_panic).await;
+    }
+
+    fn led_shards(&self) -> Vec<ShardHandle> {
+        let mut shards = self.router.shards().all();
+        shards.retain(|shard| shard.group().leadership().borrow().ready);
+        shards
     }
 
     fn hear(&self, edge: u64) {

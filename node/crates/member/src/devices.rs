@@ -5,6 +5,7 @@
 //! Invariant: this module stores nothing. All state is in the tree, so the next shard leader resumes the work.
 
 mod campaign;
+mod connection_states;
 mod desired;
 mod histories;
 mod overdue;

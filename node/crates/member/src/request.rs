@@ -40,6 +40,7 @@ mod response_lists;
 mod revocation;
 mod rights;
 mod saf;
+mod shared_lags;
 mod slot_pool;
 pub mod uplink;
 mod waiting_changes;
@@ -55,6 +56,7 @@ pub(crate) use registry::{Failure as RegistryFailure, SubscriberAccess, has_seal
 pub use revocation::CheckedPage;
 pub use rights::RightsCache;
 pub use saf::ForwardOutcome;
+pub(crate) use shared_lags::SharedLag;
 pub(crate) use slot_pool::{SlotClaim, SlotPermit, SlotPool};
 
 use crate::{
@@ -121,6 +123,7 @@ struct Inner {
     /// Set once this node participates in the key group.
     keys: OnceLock<Keys>,
     registry: registry::RegistryState,
+    shared_lags: shared_lags::SharedLags,
     refused: RouterRejections,
 }
 
@@ -207,6 +210,7 @@ impl RequestRouter {
             outside,
             keys: OnceLock::new(),
             registry: registry::RegistryState::default(),
+            shared_lags: shared_lags::SharedLags::default(),
             refused: RouterRejections::default(),
         };
         RequestRouter { inner: Arc::new(inner) }

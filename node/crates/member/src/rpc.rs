@@ -8,6 +8,7 @@
 //! | Directory | nodes; Watch and the clocks: also edges | the metadata group |
 //! | Egress | nodes, edges | the edges that dispatchers send through |
 //! | ConnectedEdges | nodes, edges | the same edges, with their reports |
+//! | LiveClients | nodes, edges | the MQTT broker, and the edges that it relays to |
 //! | Admin | nodes; Status, Stored, Subscriptions and Explain: also edges | operator queries and commands |
 //! | Backup | nodes | continuous backup, and restores into the running cluster |
 //! | Failover | nodes | promotion, demotion, and the checks of the archive |
@@ -27,6 +28,7 @@ mod changes;
 mod directory;
 mod egress;
 mod failover;
+mod live;
 mod neighbours;
 mod observe;
 mod peers;
@@ -49,9 +51,9 @@ use banyan_client::{Client, Tls};
 use banyan_proto::v1::{
     admin_server::AdminServer, backup_server::BackupServer, broker_server::BrokerServer,
     connected_edges_server::ConnectedEdgesServer, directory_server::DirectoryServer,
-    egress_server::EgressServer, failover_server::FailoverServer, observe_server::ObserveServer,
-    raft_peer_server::RaftPeerServer, recovery_server::RecoveryServer, submit_server::SubmitServer,
-    time_repair_server::TimeRepairServer,
+    egress_server::EgressServer, failover_server::FailoverServer, live_clients_server::LiveClientsServer,
+    observe_server::ObserveServer, raft_peer_server::RaftPeerServer, recovery_server::RecoveryServer,
+    submit_server::SubmitServer, time_repair_server::TimeRepairServer,
 };
 use banyan_raft::Links;
 use std::{io, sync::Arc, time::Duration};
@@ -130,6 +132,8 @@ pub(crate) async fn serve_all(
     let guard = role::Guard { secure };
     let broker = Broker::new(router.clone());
     crate::task::spawn(broker.clone().run(stopping.clone()));
+    let live =
+        live::Service { broker: broker.clone(), client: client.clone(), guard, stopping: stopping.clone() };
     let broker = broker::Service { broker, guard, stopping: stopping.clone() };
     let observe = observe::Service { router: router.clone(), guard, stopping: stopping.clone() };
     let time_repair = time_repair::Service { router: router.clone(), guard };
@@ -167,6 +171,7 @@ pub(crate) async fn serve_all(
         .add_service(SubmitServer::new(submit).max_decoding_message_size(MESSAGE_BYTES_MAX))
         .add_service(observe::Server(ObserveServer::new(observe)))
         .add_service(BrokerServer::new(broker).max_decoding_message_size(MESSAGE_BYTES_MAX))
+        .add_service(LiveClientsServer::new(live))
         .add_service(RaftPeerServer::new(raft_peer).max_decoding_message_size(MESSAGE_BYTES_MAX))
         .add_service(DirectoryServer::new(watched))
         .add_service(EgressServer::new(egress.clone()))

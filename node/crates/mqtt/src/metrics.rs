@@ -5,7 +5,7 @@ use banyan_edge_core::{
     metrics::{ProtocolMetrics, RateLimitedLog, Totals},
     presence::Presence,
 };
-use banyan_metrics::{Counter, Histogram, Page, counters};
+use banyan_metrics::{Counter, Gauge, Histogram, Page, by, counters};
 use banyan_program::clock;
 use banyan_proto::v1::{EdgeReport, MqttRefusal};
 use parking_lot::Mutex;
@@ -33,6 +33,9 @@ pub(crate) struct MqttMetrics {
     pub(crate) queue_overflows: Counter,
     pub(crate) logins_rejected: Counter,
     pub(crate) disconnects: DisconnectCounters,
+    pub(crate) clean_sessions: Gauge,
+    pub(crate) persistent_sessions: Gauge,
+    pub(crate) subscriptions: Gauge,
     pub(crate) refusals: MqttRefusals,
     /// Has the histories of the devices, once the listeners serve.
     pub(crate) presence: OnceLock<Arc<Presence>>,
@@ -118,6 +121,17 @@ impl ProtocolMetrics for MqttMetrics {
             "reason",
             self.disconnects.all(),
         )?;
+        let sessions = [("clean", self.clean_sessions.get()), ("persistent", self.persistent_sessions.get())];
+        page.gauges(
+            "edge_mqtt_sessions",
+            "Connected MQTT clients, by the kind of their session.",
+            by("kind", sessions),
+        )?;
+        page.gauge(
+            "edge_mqtt_subscriptions",
+            "Subscriptions of the connected MQTT clients.",
+            self.subscriptions.get(),
+        )?;
         page.histogram(
             "edge_mqtt_message_seconds",
             "Time from the arrival of an MQTT message to its acknowledgement.",
@@ -148,6 +162,9 @@ impl Default for MqttMetrics {
             queue_overflows: Counter::default(),
             logins_rejected: Counter::default(),
             disconnects: DisconnectCounters::default(),
+            clean_sessions: Gauge::default(),
+            persistent_sessions: Gauge::default(),
+            subscriptions: Gauge::default(),
             refusals: MqttRefusals::default(),
             presence: OnceLock::new(),
             spaces: Vec::new(),
@@ -200,7 +217,7 @@ impl MqttRefusals {
 }
 
 /// Truncates a text and removes control characters, which a terminal would interpret.
-fn printable(text: &str) -> String {
+pub(crate) fn printable(text: &str) -> String {
     text.chars().filter(|c| !c.is_control()).take(TEXT_MAX).collect()
 }
 

@@ -12,6 +12,7 @@ mod aliases;
 mod code;
 mod connect;
 mod decode;
+pub(crate) mod describe;
 mod encode;
 mod fault;
 mod frame;
@@ -25,6 +26,7 @@ mod wire;
 
 pub use code::DisconnectReason;
 pub use connect::{Accept, Connect, LastWill, LoginRefusal, SESSION_EXPIRY_MAX, Version};
+pub(crate) use describe::{Description, Tap};
 pub use fault::Fault;
 pub use identify::{Authentication, Client, authenticate};
 pub use limits::Limits;

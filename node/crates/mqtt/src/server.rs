@@ -17,6 +17,7 @@ mod document;
 mod feed;
 mod inbox;
 mod link;
+mod live;
 mod login;
 mod message;
 mod operation;
@@ -77,6 +78,7 @@ struct Service {
     plain_address: Option<SocketAddr>,
     guard: Arc<Guard>,
     clients: Arc<Clients>,
+    live: Arc<live::LiveTable>,
     metrics: Arc<MqttMetrics>,
     /// Counts rejections caused by the shared limits.
     refused: Arc<RefusalCounters>,
@@ -153,6 +155,7 @@ impl Inbound for MqttListeners {
             plain_address: self.settings.listen,
             guard: Arc::clone(&edge.guard),
             clients: Arc::new(Clients::new(Arc::clone(&self.metrics))),
+            live: Arc::default(),
             metrics: Arc::clone(&self.metrics),
             refused: Arc::clone(&metrics.refused),
             stop: stop.clone(),
@@ -212,6 +215,13 @@ impl Inbound for MqttListeners {
         if let Some(api) = &cluster.api {
             api.attach(Arc::<Cluster>::downgrade(&cluster));
         }
+        let live = live::serve(
+            Arc::clone(&service.live),
+            edge.client.clone(),
+            cluster.scl.clone(),
+            cluster.feeds.edge,
+        );
+        tokio::spawn(edge.stop.clone().run_until_cancelled_owned(live));
         service.cluster.open(cluster);
         Vec::new()
     }

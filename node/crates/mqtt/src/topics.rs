@@ -24,6 +24,7 @@ use crate::{
     protocol::{MessageRefusal, RefusalCause, string},
 };
 use acl::{Access, Permissions};
+use banyan_broker::address;
 use banyan_edge_core::config::{ConfigError, TopicRulesError};
 use banyan_model::{Entity, Path, Scl};
 use banyan_registry::documents::{DESIRED, REPORTED};
@@ -67,12 +68,32 @@ struct Rules {
 impl Rules {
     /// Rejects a topic or a filter for which a client of EMQX expects a feature.
     fn check_supported(&self, text: &str) -> Result<(), &'static str> {
+        if selects_client_events(text) {
+            return Err(
+                "EMQX's client events are not supported; label the devices with banyan.events=connections, and subscribe \
+                 to +/connection as the operator",
+            );
+        }
         let is_statistic = || text.split('/').take(2).eq([SYSTEM, "brokers"]);
         if self.has_emqx_topics && (EMQX_LEVELS.contains(&first_level(text)) || is_statistic()) {
             return Err("this feature of EMQX is not supported (mqtt.emqx_topics)");
         }
         Ok(())
     }
+}
+
+/// Returns true if a filter names `$SYS/brokers`, and can match `$SYS/brokers/<node>/clients/<client ID>/connected` or
+/// `disconnected`.
+fn selects_client_events(filter: &str) -> bool {
+    let Some(below) = filter.strip_prefix("$SYS/brokers/") else { return false };
+    matches!(
+        below.split('/').take(5).collect::<Vec<_>>()[..],
+        ["#"]
+            | [_, "#"]
+            | [_, "clients" | "+", "#"]
+            | [_, "clients" | "+", _, "connected" | "disconnected" | "+" | "#"]
+            | [_, "clients" | "+", _, "connected" | "disconnected" | "+", "#"]
+    )
 }
 
 /// The topics of one connection.
@@ -318,6 +339,17 @@ impl ClientTopics {
             }
             _ => Ok(filter),
         }
+    }
+
+    /// Returns true if a message with this topic may hold a device's desired or reported values, under whichever name.
+    pub(crate) fn may_be_secret(&self, topic: &str) -> bool {
+        let is_secret =
+            |names: &str, separator| names.rsplit(separator).next().is_some_and(is_registry_topic);
+        is_secret(topic, '/')
+            || match self.place_unchecked(topic) {
+                Ok(destination) => destination.is_some_and(|one| is_secret(&one.address, address::SEPARATOR)),
+                Err(_) => true,
+            }
     }
 
     /// Returns true if a message with this topic may be delivered to the client.

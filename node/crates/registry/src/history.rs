@@ -3,11 +3,15 @@
 //! Events with the same cause and detail are merged. Each kind of event has its own limit, so that failed logins, which anyone
 //! can cause, displace nothing else.
 
-use banyan_proto::v1::{DeviceEvent, DeviceEventCause as Cause};
-use std::cmp::Reverse;
+use crate::{records, values};
+use banyan_model::{Path, TreeView, key::Range};
+use banyan_proto::v1::{DeviceEvent, DeviceEventCause as Cause, DeviceRecord};
+use std::{cmp::Reverse, ops::ControlFlow};
 
 /// The key under which a search finds the kind of a device's current [`problem`].
 pub const PROBLEM: &str = "history:problem";
+/// The label, and its value, of the devices whose connection events are published.
+const PUBLISHING_LABEL: (&str, &str) = ("banyan.events", "connections");
 /// Maximum number of events of one kind.
 const EVENTS_OF_KIND_MAX: usize = 4;
 /// Maximum length of a detail in bytes.
@@ -182,6 +186,46 @@ pub fn add(events: &mut Vec<DeviceEvent>, mut new: DeviceEvent) -> bool {
         EventKind::of(event) != kind || same_kind <= EVENTS_OF_KIND_MAX
     });
     known.is_none()
+}
+
+/// Returns the memory that events use, in bytes.
+pub fn size(events: &[DeviceEvent]) -> usize {
+    events.iter().map(|one| size_of_val(one) + one.detail.len() + one.source.len() + one.edge.len()).sum()
+}
+
+/// Returns true if a device's resource is an application, and not an scl.
+pub fn is_application(device: &Path) -> bool {
+    device.segments().first().is_some_and(|collection| collection == "applications")
+}
+
+/// Returns true if a device's connection events are published.
+pub fn is_published(record: &DeviceRecord) -> bool {
+    values::get(&record.labels, PUBLISHING_LABEL.0) == Some(PUBLISHING_LABEL.1)
+}
+
+/// Some devices, and the key from which to continue.
+pub type DevicesStep = (Vec<DeviceRecord>, Option<Vec<u8>>);
+
+/// Returns those of the next `count` devices after a key whose connection events are published.
+///
+/// # Errors
+/// The state cannot be read.
+pub fn published_devices<V: TreeView>(
+    view: &V,
+    after: &[u8],
+    mut count: usize,
+) -> Result<DevicesStep, V::Error> {
+    let mut range = Range::registry(records::DEVICES, None);
+    range.from = range.from.max([after, &[0]].concat());
+    let mut devices = Vec::new();
+    let mut next = None;
+    records::scan(view, &range, false, |key, record: DeviceRecord| {
+        devices.extend((!record.is_deleted && is_published(&record)).then_some(record));
+        count = count.saturating_sub(1);
+        next = (count == 0).then(|| key.to_vec());
+        if next.is_none() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    })?;
+    Ok((devices, next))
 }
 
 /// Returns the events that need attention, the newest first: the failures of the last day, except those that a later success has

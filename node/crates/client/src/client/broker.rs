@@ -140,8 +140,10 @@ impl Client {
     }
 }
 
-fn until_failure<T: Send + 'static>(opened: Result<Response<Streaming<T>>, Status>) -> BoxStream<'static, T> {
-    let log = |status: &Status| tracing::debug!(%status, "stream of MQTT messages failed");
+pub(crate) fn until_failure<T: Send + 'static>(
+    opened: Result<Response<Streaming<T>>, Status>,
+) -> BoxStream<'static, T> {
+    let log = |status: &Status| tracing::debug!(%status, "stream of the MQTT broker failed");
     let items = futures_util::stream::iter(opened.inspect_err(log).ok()).flat_map(Response::into_inner);
     items.scan((), move |(), item| ready(item.inspect_err(log).ok())).boxed()
 }

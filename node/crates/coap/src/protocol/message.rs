@@ -24,6 +24,13 @@ pub enum Kind {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Code(pub u8);
 
+/// Returns the name of a request's method.
+pub fn method_name(code: Code) -> Option<&'static str> {
+    ["GET", "POST", "PUT", "DELETE", "FETCH", "PATCH", "iPATCH"]
+        .get(usize::from(code.0).checked_sub(1)?)
+        .copied()
+}
+
 #[allow(missing_docs)]
 impl Code {
     pub const EMPTY: Code = Code(0);

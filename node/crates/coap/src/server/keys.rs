@@ -165,10 +165,7 @@ impl PskLookup for Keys {
 
     fn accepted(&self, owner: &PskOwner, peer: SocketAddr) {
         // An LwM2M device is connected once it registers.
-        if let Some(device) = self
-            .local_path(owner)
-            .filter(|path| path.segments().first().is_some_and(|first| first == "applications"))
-        {
+        if let Some(device) = self.local_path(owner).filter(banyan_registry::history::is_application) {
             self.guard.presence().record(&device, Cause::Connected, "DTLS", Some(peer));
         }
         let Some((key @ KeyRef::Kmr { .. }, ..)) = owner.origin.clone() else { return };

@@ -119,33 +119,25 @@ impl Tree {
     }
 
     pub(super) async fn answer(&self, request: Request, link: &Link, proved: Option<&Entity>) -> Answer {
-        let method = request.message.code;
-        let path: Vec<Bytes> = request.message.values(option::URI_PATH).cloned().collect();
         let answer = match mapping::to_http(&request.message) {
-            Ok(translation) => self.handle_translation(request, translation, link, proved).await,
+            Ok(translation) => self.handle_translation(&request, translation, link, proved).await,
             Err(refusal) => refusal.into(),
         };
         if let Some(entity) = proved {
-            self.record_if_rejected(entity, (method, &path), &answer.message, link);
+            self.record_if_rejected(entity, &request.message, &answer.message, link);
         }
         answer
     }
 
     /// Adds a rejected request to the history of its device.
-    fn record_if_rejected(
-        &self,
-        entity: &Entity,
-        (method, path): (Code, &[Bytes]),
-        response: &Message,
-        link: &Link,
-    ) {
+    fn record_if_rejected(&self, entity: &Entity, request: &Message, response: &Message, link: &Link) {
         let status = u16::from(response.code.0 >> 5) * 100 + u16::from(response.code.0 & 0x1f);
-        if !is_client_fault(status, matches!(method, Code::POST | Code::PUT)) {
+        if !is_client_fault(status, matches!(request.code, Code::POST | Code::PUT)) {
             return;
         }
-        let name = [(Code::GET, "GET"), (Code::POST, "POST"), (Code::PUT, "PUT"), (Code::DELETE, "DELETE")];
-        let name = name.into_iter().find(|(code, _)| *code == method).map_or("request to", |(_, name)| name);
-        let path: Vec<_> = path.iter().map(|segment| String::from_utf8_lossy(segment)).collect();
+        let name = crate::protocol::method_name(request.code).unwrap_or("request to");
+        let path: Vec<_> =
+            request.values(option::URI_PATH).map(|segment| String::from_utf8_lossy(segment)).collect();
         let detail = format!(
             "{name} /{}: {} {}",
             path.join("/"),
@@ -171,7 +163,7 @@ impl Tree {
         match mapping::to_http(&message) {
             Ok(mut translation) => {
                 translation.extensions_mut().insert(Unmetered);
-                self.handle_translation(Request { message, number: None }, translation, link, proved).await
+                self.handle_translation(&Request { message, number: None }, translation, link, proved).await
             }
             Err(refusal) => refusal.into(),
         }
@@ -179,20 +171,20 @@ impl Tree {
 
     async fn handle_translation(
         &self,
-        request: Request,
+        request: &Request,
         mut translation: http::Request<Bytes>,
         link: &Link,
         proved: Option<&Entity>,
     ) -> Answer {
         let Request { message, number } = request;
         if message.code != Code::GET && message.value(option::IF_MATCH).is_some() {
-            match Box::pin(self.matching_tag(&message, &translation, link, proved)).await {
+            match Box::pin(self.matching_tag(message, &translation, link, proved)).await {
                 Ok(tag) => drop(translation.headers_mut().insert(header::IF_MATCH, tag)),
                 Err(refusal) => return refusal,
             }
         }
-        let response = banyan_client::as_one_request(number, self.respond(translation, link, proved)).await;
-        let mut reply = mapping::from_http(&message, response).await;
+        let response = banyan_client::as_one_request(*number, self.respond(translation, link, proved)).await;
+        let mut reply = mapping::from_http(message, response).await;
         let response = &mut reply.message;
         if response.code == Code::CONTENT
             && message.values(option::ETAG).any(|tag| Some(tag) == response.value(option::ETAG))
@@ -202,7 +194,7 @@ impl Tree {
             response.remove(option::CONTENT_FORMAT);
         }
         if response.code == Code::NOT_FOUND
-            && let Some(uri) = mapping::proxy_uri(&message)
+            && let Some(uri) = mapping::proxy_uri(message)
             && self.scl.local_path(&uri).is_none()
             && !Box::pin(self.forwarder.is_claimed(uri)).await
         {

@@ -6,6 +6,7 @@
 
 mod applications;
 mod fleet;
+mod live;
 mod onem2m;
 mod paths;
 mod readings;

@@ -24,14 +24,22 @@ function imported(protocol: string, [header, ...lines]: string[]) {
   return expect(() => accepted("POST", `/m2m/devices?protocol=${protocol}`, file.join("\n"))).toPass({ timeout: 40_000 });
 }
 
-/** Connects as an MQTT 3.1.1 device, publishes on the topic `reported` with QoS 1, and disconnects. Packets must be under 128 bytes. */
-async function report(name: string, values: object) {
-  const [CONNECT, PUBLISH, DISCONNECT] = [0x10, 0x32, 0xe0];
-  const text = (value: string) => [0, value.length, ...Buffer.from(value)];
-  const packet = (type: number, body: number[]) => Buffer.from([type, body.length, ...body]);
+const [CONNECT, PUBLISH, SUBSCRIBE, DISCONNECT] = [0x10, 0x32, 0x82, 0xe0];
+const text = (value: string) => [0, value.length, ...Buffer.from(value)];
+/** The body must be under 128 bytes. */
+const packet = (type: number, body: number[]) => Buffer.from([type, body.length, ...body]);
+
+/** Connects as an MQTT 3.1.1 device. */
+async function logIn(name: string) {
   const socket = connect(Number(process.env.MQTT), "127.0.0.1");
   socket.write(packet(CONNECT, [...text("MQTT"), 4, 0xc2, 0, 60, ...text(name), ...text(name), ...text(PASSWORD)]));
   expect([...(await once(socket, "data"))[0]], "CONNACK").toEqual([0x20, 2, 0, 0]);
+  return socket;
+}
+
+/** Connects, publishes on the topic `reported` with QoS 1, and disconnects. */
+async function report(name: string, values: object) {
+  const socket = await logIn(name);
   socket.write(packet(PUBLISH, [...text("reported"), 0, 1, ...Buffer.from(JSON.stringify(values))]));
   await once(socket, "data");
   socket.end(packet(DISCONNECT, []));
@@ -143,6 +151,19 @@ test("a failing device shows the cause and the remedy, until it works again", as
   await page.getByRole("button", { name: "Unblock" }).click();
   await expect(() => report("siren-1", {})).toPass();
   await expect(problems).not.toContainText("Login rejected");
+});
+
+test("the page of an MQTT device shows its open connection", async ({ page }) => {
+  await imported("mqtt", ["name", "valve-1"]);
+  const socket = await logIn("valve-1");
+  socket.write(packet(SUBSCRIBE, [0, 1, ...text("cmnd/valve-1/#"), 1]));
+  await once(socket, "data");
+  await open(page, "/devices?find=valve-1");
+  await page.getByRole("link", { name: "valve-1" }).click();
+  await expect(page.getByRole("table", { name: "Connections" })).toContainText(/valve-1.*127\.0\.0\.1.*cmnd\/valve-1\/#.*0 of 100/);
+  await pictures(page, "device-connected");
+  socket.end(packet(DISCONNECT, []));
+  await expect(page.getByRole("main")).toContainText("No open MQTT connection");
 });
 
 test("a read-only user cannot block a device, whose name needs escaping", async ({ page }) => {

@@ -162,8 +162,7 @@ impl<'a> Requester<'a> {
 
     /// Sends a request. With an `offset`, the payload is sent from there on, and the offset follows the acknowledged blocks.
     pub(super) async fn send_once(&mut self, request: Message, offset: Option<&mut usize>) -> Reply<Message> {
-        let method =
-            ["GET", "POST", "PUT", "DELETE", "FETCH", "PATCH", "iPATCH"][usize::from(request.code.0 - 1)];
+        let method = banyan_coap::protocol::method_name(request.code).unwrap_or("request to");
         let path = format!("/{}", request.texts(option::URI_PATH).join("/"));
         let line = format!("{method} {path}");
         let bytes = request.payload.len();

@@ -22,41 +22,52 @@ impl Guard {
         source: SocketAddr,
     ) -> Option<Cause> {
         let account = self.accounts().cached(kind, login)?;
-        let (cause, detail) = if account.is_blocked() { (Cause::Blocked, "") } else { (cause, detail) };
-        self.presence.record(&account.path, cause, detail, Some(source));
-        Some(cause)
+        Some(self.record_unless_blocked(&account.path, account.is_blocked(), (cause, detail), source))
     }
 
     /// Records the rejection of a device that needs no login name. The cause is `Blocked` for a blocked device.
     pub fn record_rejection(&self, device: &Path, cause: Cause, detail: &str, source: SocketAddr) {
         let is_blocked =
             self.accounts().cached_at(device).flatten().is_some_and(|account| account.is_blocked());
-        let (cause, detail) = if is_blocked { (Cause::Blocked, "") } else { (cause, detail) };
+        self.record_unless_blocked(device, is_blocked, (cause, detail), source);
+    }
+
+    /// Records an event, or the block that has caused it. Returns the recorded cause.
+    fn record_unless_blocked(
+        &self,
+        device: &Path,
+        is_blocked: bool,
+        event: (Cause, &str),
+        source: SocketAddr,
+    ) -> Cause {
+        let (cause, detail) = if is_blocked { (Cause::Blocked, "") } else { event };
         self.presence.record(device, cause, detail, Some(source));
+        cause
     }
 
     /// Like [`Guard::record_failed_login`], for a client whose user and password, token or certificate was not accepted.
     pub fn record_wrong_credentials(&self, peer: &Peer, user: &str, secret: &str) -> Option<Cause> {
-        let record = |login, cause, detail| self.record_failed_login(login, cause, detail, peer.address);
-        let token = secrets::token_login(if secret.is_empty() { user } else { secret });
-        let name = peer
-            .certificates
-            .first()
-            .and_then(|leaf| certificate::common_name(leaf).ok()?)
-            .unwrap_or_default();
-        let by_user = if secret.is_empty() {
-            (Cause::LoginRejected, "the password is missing")
-        } else {
-            (Cause::WrongSecret, "")
+        let (kind, account) = self.claimed_account(peer, user, secret)?;
+        let event = match kind {
+            LoginKind::Token => (Cause::LoginRejected, "the token is not accepted"),
+            LoginKind::Certificate => (Cause::LoginRejected, "the certificate is not accepted"),
+            _ if secret.is_empty() => (Cause::LoginRejected, "the password is missing"),
+            _ => (Cause::WrongSecret, ""),
         };
-        record((LoginKind::Token, &token), Cause::LoginRejected, "the token is not accepted")
-            .or_else(|| record((LoginKind::User, user), by_user.0, by_user.1))
+        Some(self.record_unless_blocked(&account.path, account.is_blocked(), event, peer.address))
+    }
+
+    /// Returns the device as which a client has just failed to log in, if it is known.
+    pub fn claimed_device(&self, peer: &Peer, user: &str, secret: &str) -> Option<Path> {
+        self.claimed_account(peer, user, secret).map(|(_, account)| account.path.clone())
+    }
+
+    fn claimed_account(&self, peer: &Peer, user: &str, secret: &str) -> Option<(LoginKind, Arc<Account>)> {
+        let cached = |kind, login: &str| Some((kind, self.accounts().cached(kind, login)?));
+        cached(LoginKind::Token, &secrets::token_login(if secret.is_empty() { user } else { secret }))
+            .or_else(|| cached(LoginKind::User, user))
             .or_else(|| {
-                record(
-                    (LoginKind::Certificate, &name),
-                    Cause::LoginRejected,
-                    "the certificate is not accepted",
-                )
+                cached(LoginKind::Certificate, &certificate::common_name(peer.certificates.first()?).ok()??)
             })
     }
 

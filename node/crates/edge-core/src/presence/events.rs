@@ -63,8 +63,7 @@ impl EventQueue {
 }
 
 fn size(events: &[DeviceEvent]) -> usize {
-    let event = |one: &DeviceEvent| size_of_val(one) + one.detail.len() + one.source.len();
-    if events.is_empty() { 0 } else { ENTRY_BYTES + events.iter().map(event).sum::<usize>() }
+    if events.is_empty() { 0 } else { ENTRY_BYTES + history::size(events) }
 }
 
 /// Returns true if the shard may have further events.

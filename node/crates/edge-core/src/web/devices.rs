@@ -1,6 +1,8 @@
-//! The device registry, presets and the audit log over HTTP (docs/fleet-api.md). Only the SCL's own entity may use them.
+//! The device registry, presets, the audit log and the MQTT clients over HTTP (docs/fleet-api.md).
+//! Only the SCL's own entity may use them.
 
 mod changes;
+mod mqtt;
 mod query;
 mod reads;
 mod wide;
@@ -22,11 +24,12 @@ use query::Query;
 use serde_json::Value;
 use std::time::Duration;
 
-const ROOTS: [&str; 3] = ["devices", "presets", "audit"];
+const ROOTS: [&str; 4] = ["devices", "presets", "audit", "mqtt"];
 
 /// The API below sclBase.
 pub struct DevicesApi {
     scl: Scl,
+    client: Client,
     registry: Registry,
 }
 
@@ -38,7 +41,7 @@ type Outcome = Result<Response, Failure>;
 impl DevicesApi {
     /// Creates the API. `timeout` applies to each request to the cluster.
     pub fn new(scl: Scl, client: Client, timeout: Duration) -> DevicesApi {
-        DevicesApi { scl, registry: Registry::new(client, timeout) }
+        DevicesApi { scl, registry: Registry::new(client.clone(), timeout), client }
     }
 
     async fn answer(&self, binding: &EdgeBinding, head: &Parts, body: RequestBody, peer: &Peer) -> Outcome {
@@ -63,6 +66,14 @@ impl DevicesApi {
             self.scl.below_base(head.uri.path()).and_then(Path::parse).ok_or_else(Refusal::not_found)?;
         let path: Vec<&str> = path.segments().iter().map(String::as_str).collect();
         let query = Query::parse(head.uri.query().unwrap_or_default());
+        if let ["mqtt", name] = path[..] {
+            let response = self.mqtt(&head.method, name, query).await?;
+            if name == "trace" {
+                // The credential may have been revoked while the trace ran.
+                binding.requesting_entity(peer, &Claims::from(&head.headers)).await?;
+            }
+            return Ok(response);
+        }
         if head.method == Method::GET || head.method == Method::HEAD {
             return match path[..] {
                 ["devices"] => self.list(query, &head.headers).await,

@@ -4,10 +4,14 @@
 //! containers. The group's position is stored with the members' sessions, and the next leader starts from there. Messages
 //! that stay unacknowledged are stored beside the position, so that they do not hold it back.
 
+mod report;
 mod source;
 
 use super::Broker;
-use crate::subtree::{EventQueue, ShardEvent, ShardHandle};
+use crate::{
+    request::SharedLag,
+    subtree::{EventQueue, ShardEvent, ShardHandle},
+};
 use banyan_broker::{Position, Slots};
 use banyan_client::Client;
 use banyan_model::{Path, envelope, path::Slot, placement::ShardId};
@@ -25,12 +29,15 @@ use std::{
     collections::{BTreeMap, HashMap, VecDeque},
     future::pending,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
 };
-use tokio::{sync::mpsc, time::sleep};
+use tokio::{
+    sync::{mpsc, oneshot},
+    time::sleep,
+};
 
 /// Minimum time between two saves of the position.
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
@@ -43,7 +50,7 @@ const LISTED_MAX: usize = 1_000;
 /// The dispatchers of a node.
 #[derive(Clone, Default)]
 pub(super) struct Groups {
-    /// The commands are limited by the number of members and their credit.
+    /// The commands are limited by the number of members and their credit. An operator's request adds one at a time.
     dispatchers: Arc<Mutex<HashMap<GroupKey, mpsc::UnboundedSender<Command>>>>,
     members: Arc<AtomicU64>,
 }
@@ -55,6 +62,7 @@ enum Command {
     Join(Member),
     Leave(u64),
     Ack { member: u64, ticket: u64 },
+    Report(oneshot::Sender<report::Report>),
 }
 
 struct Member {
@@ -62,6 +70,7 @@ struct Member {
     /// The edge's number for the member, its feed, and the tag of its attachment.
     number: u64,
     feed: (EventQueue, u64),
+    client_id: String,
     credit: u32,
     unacknowledged_bytes: usize,
 }
@@ -97,7 +106,7 @@ impl Broker {
         join: v1::FeedJoin,
         feed: (EventQueue, u64),
     ) -> Membership {
-        let v1::FeedJoin { member: number, group, selectors, credit } = join;
+        let v1::FeedJoin { member: number, group, selectors, credit, client_id } = join;
         let group = group.unwrap_or_default();
         let sessions = group.sessions.clone().map(Path::from).unwrap_or_default();
         let key = (shard.id(), slots.first.0, slots.last.0, sessions, group.name.clone(), group.number);
@@ -105,13 +114,20 @@ impl Broker {
         let commands = dispatchers.entry(key.clone()).or_insert_with(|| {
             let (commands, receiver) = mpsc::unbounded_channel();
             let store = Store { client: self.router.client().clone(), group };
-            let dispatcher = Dispatcher::new(shard.clone());
+            let dispatcher = Dispatcher::new(shard.clone(), self.router.new_shared_lag());
             crate::task::spawn(dispatcher.run(self.groups.clone(), key, store, slots, selectors, receiver));
             commands
         });
         let id = self.groups.members.fetch_add(1, Ordering::Relaxed);
         let membership = Membership { id, commands: commands.clone() };
-        membership.send(Command::Join(Member { id, number, feed, credit, unacknowledged_bytes: 0 }));
+        membership.send(Command::Join(Member {
+            id,
+            number,
+            feed,
+            client_id,
+            credit,
+            unacknowledged_bytes: 0,
+        }));
         membership
     }
 }
@@ -166,12 +182,13 @@ struct Dispatcher {
     /// The order up to which messages were taken, and the same for each deferred slot.
     taken: u64,
     deferred: BTreeMap<Slot, u64>,
+    lag: Arc<SharedLag>,
 }
 
 impl Dispatcher {
-    fn new(shard: ShardHandle) -> Dispatcher {
+    fn new(shard: ShardHandle, lag: Arc<SharedLag>) -> Dispatcher {
         let (members, waiting, sent, deferred) = Default::default();
-        Dispatcher { shard, members, waiting, sent, tickets: 0, saved_tickets: 0, taken: 0, deferred }
+        Dispatcher { shard, members, waiting, sent, tickets: 0, saved_tickets: 0, taken: 0, deferred, lag }
     }
 
     /// Runs until the last member has left and the position is saved.
@@ -187,9 +204,11 @@ impl Dispatcher {
         let (output, mut messages) = mpsc::channel(16);
         let shard = self.shard.clone();
         let start = store.clone().advance(Progress::default());
-        let mut source = std::pin::pin!(async move {
+        let start_position = OnceLock::new();
+        let mut source = std::pin::pin!(async {
             if let Some(progress) = start.await {
-                source::run(shard, slots, selectors, progress, output).await;
+                start_position.get_or_init(|| progress.position.clone());
+                source::run(shard, slots, selectors.clone(), progress, output).await;
             }
             pending::<()>().await;
         });
@@ -198,6 +217,9 @@ impl Dispatcher {
         let mut saving: Option<BoxFuture<'static, ()>> = None;
         loop {
             self.dispatch();
+            let oldest =
+                self.waiting.values().take(1).chain(self.sent.values().take(1).map(|(_, sent)| sent));
+            self.lag.set(oldest.map(|message| message.order).min());
             if saving.is_none() && std::mem::take(&mut has_changed) {
                 let previous = std::mem::replace(&mut saved, self.progress(slots));
                 // The next save lists the messages that are new now, if they are still unacknowledged.
@@ -224,7 +246,7 @@ impl Dispatcher {
                 biased;
                 Some(command) = commands.recv() => {
                     has_changed |= matches!(command, Command::Ack { .. });
-                    self.handle(command);
+                    self.handle(command, |dispatcher| dispatcher.report(slots, &selectors, start_position.get()));
                 }
                 () = save => saving = None,
                 Some(output) = messages.recv(), if has_credit => {
@@ -276,8 +298,10 @@ impl Dispatcher {
         Progress { position, unacknowledged: listed.iter().map(reference).collect() }
     }
 
-    fn handle(&mut self, command: Command) {
+    fn handle(&mut self, command: Command, report: impl FnOnce(&Dispatcher) -> report::Report) {
         match command {
+            // The operator may have stopped waiting.
+            Command::Report(reply) => drop(reply.send(report(self))),
             Command::Join(member) => self.members.push_back(member),
             Command::Leave(id) => {
                 self.members.retain(|member| member.id != id);

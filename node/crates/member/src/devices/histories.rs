@@ -15,7 +15,7 @@ use std::time::Instant;
 const DEVICES_MAX: usize = 1_024;
 const CONCURRENCY_MAX: usize = 16;
 /// The container, and the topic, with a device's connection events.
-const CONNECTION: &str = "connection";
+pub(super) const CONNECTION: &str = "connection";
 /// Number of events that the container keeps.
 const EVENTS_KEPT: u64 = 100;
 

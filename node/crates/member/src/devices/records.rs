@@ -1,6 +1,6 @@
 //! The upkeep of the device registry in the shards that this node leads. It wakes a shard only to write to it.
 
-use super::{campaign, desired, histories};
+use super::{campaign, connection_states, desired, histories};
 use crate::{
     clock,
     delivery::Edges,
@@ -51,6 +51,7 @@ async fn round(router: &RequestRouter, edges: &Edges, shard: ShardHandle) {
         campaign::observe_attempts(router, edges, &shard).await,
         campaign::forget_deleted(router, &shard).await,
         histories::store(router, &shard).await,
+        connection_states::correct(router, &shard).map_err(RegistryFailure::from),
         histories::publish(router, &shard).await,
     ];
     for error in results.into_iter().filter_map(Result::err) {

@@ -10,6 +10,7 @@ use banyan_model::{
     primitive::FilterCriteria,
 };
 use banyan_proto::v1::{self, BrokerStatus, broker_operation};
+use banyan_registry::history::is_application;
 use bytes::Bytes;
 use prost::Message;
 use std::time::Duration;
@@ -32,11 +33,7 @@ impl DeviceTopics<'_> {
     /// An application acts for itself. The SCL acts for a managed device, so that the device's accessRight applies.
     fn entity(&self) -> String {
         let scl = self.shard.scl();
-        if self.is_application() { scl.address(&self.path) } else { scl.base.clone() }
-    }
-
-    fn is_application(&self) -> bool {
-        self.path.segments().first().is_some_and(|collection| collection == "applications")
+        if is_application(&self.path) { scl.address(&self.path) } else { scl.base.clone() }
     }
 
     /// Returns the newest message on a topic.
@@ -96,7 +93,7 @@ impl DeviceTopics<'_> {
                 envelope: v1::MqttEnvelope { qos: 1, ..v1::MqttEnvelope::default() }.encode_to_vec().into(),
                 creation: Some(v1::MqttCreation {
                     instances_max,
-                    with_application: self.is_application(),
+                    with_application: is_application(&self.path),
                     ..Default::default()
                 }),
                 ..v1::MqttPublish::default()

@@ -40,6 +40,7 @@ impl NodeMonitor {
         self.of_clocks(page)?;
         self.of_requests(page)?;
         self.of_registry(page)?;
+        self.of_broker(page)?;
         self.of_storage(page)?;
         self.of_deliveries(page)?;
         self.backups.write_metrics(page)?;
@@ -157,6 +158,12 @@ impl NodeMonitor {
         )?;
         let help = "Queries to the device registry, by purpose.";
         page.counts("registry_queries", help, "purpose", self.router.registry_reads().all())
+    }
+
+    fn of_broker(&self, page: &mut Page<'_>) -> fmt::Result {
+        let lag_ms = self.router.shared_lag_max(crate::clock::now());
+        let help = "Age of the oldest unacknowledged message of the shared subscriptions that this node distributes.";
+        page.gauge("mqtt_shared_subscription_lag_seconds", help, lag_ms as f64 / 1e3)
     }
 
     fn of_storage(&self, page: &mut Page<'_>) -> fmt::Result {

@@ -84,6 +84,8 @@ pub(crate) struct LeaderState {
     /// The names of the campaigns in this shard that may be open; `None` until all have been read.
     open_campaigns: Option<BTreeSet<String>>,
     pub(crate) sweep: attempts::Sweep,
+    /// The key of the last device whose topic `connection` was compared with its presence; `None` once all were.
+    pub(crate) compared_until: Option<Vec<u8>>,
 }
 
 impl LeaderState {
@@ -149,6 +151,7 @@ impl RequestRouter {
             adopted_until: Some(String::new()),
             open_campaigns: None,
             sweep: attempts::Sweep::new(Instant::now()),
+            compared_until: Some(Vec::new()),
         };
         let state = self
             .inner

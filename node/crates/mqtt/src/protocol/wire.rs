@@ -10,9 +10,11 @@ use super::{
     code,
     connect::Dialect,
     decode,
+    describe::{self, Description, Tap},
     encode::{self, Encoder, Layout},
     frame::{self, Header},
 };
+use banyan_proto::v1::TraceDirection;
 use bytes::{Buf, BytesMut};
 use std::{
     fmt, mem,
@@ -49,6 +51,8 @@ pub struct Wire {
     has_new_input: bool,
     /// True if the last read from the socket filled the buffer, so that more data is expected.
     is_busy: bool,
+    /// Set only while a trace selects the client.
+    tap: Option<Box<dyn Tap>>,
 }
 
 /// What the server has sent so far.
@@ -77,12 +81,39 @@ impl Wire {
             incomplete_since: None,
             has_new_input: false,
             is_busy: false,
+            tap: None,
         }
     }
 
     /// Sets the longest session expiry interval that the server grants.
     pub(crate) fn with_session_expiry_max(self, session_expiry_max: Duration) -> Wire {
         Wire { session_expiry_max, ..self }
+    }
+
+    /// Passes all further packets to a tap.
+    pub(crate) fn set_tap(&mut self, tap: Option<Box<dyn Tap>>) {
+        self.tap = tap;
+    }
+
+    /// Adds a line to the trace, if there is one.
+    pub(crate) fn trace<'a>(&self, direction: TraceDirection, describe: impl FnOnce() -> Description<'a>) {
+        if let Some(tap) = &self.tap {
+            tap.record(direction, describe());
+        }
+    }
+
+    /// Traces the packet that starts at this position of the output, if one was written.
+    fn trace_sent(&mut self, start: usize) {
+        self.tap.take_if(|tap| !tap.is_active());
+        if self.tap.is_some() && self.output.len() > start {
+            let is_v5 = self.version() == Some(Version::V5);
+            self.trace(TraceDirection::Out, || describe::sent(&self.output[start..], is_v5));
+        }
+    }
+
+    /// Returns the client's keep-alive, or zero if it has none.
+    pub(crate) fn keep_alive(&self) -> Duration {
+        self.silence_max.unwrap_or_default() * 2 / 3
     }
 
     /// Returns the input buffer, with spare capacity for a read. The capacity is small while the client is idle, and grows
@@ -155,7 +186,9 @@ impl Wire {
             self.is_busy = self.input.len() == self.input.capacity();
         }
         let packet = self.next_packet().map_err(|fault| self.close(fault))?;
-        if packet.is_some() {
+        if let Some(packet) = &packet {
+            self.tap.take_if(|tap| !tap.is_active());
+            self.trace(TraceDirection::In, || describe::received(packet));
             self.heard_at = now;
             self.incomplete_since = None;
         } else if !self.input.is_empty() {
@@ -204,11 +237,13 @@ impl Wire {
     /// false and the connection must be closed.
     pub fn accept(&mut self, accept: &Accept<'_>) -> bool {
         let limits = self.limits;
+        let start = self.output.len();
         if self.stage == Stage::BeforeConnack
             && let Some(mut encoder) = self.encoder()
         {
             if encoder.accept(accept, &limits) {
                 self.stage = Stage::Accepted;
+                self.trace_sent(start);
             } else {
                 let why = "the client's maximum packet size is too small for the CONNACK";
                 self.close(Fault::new(code::IMPLEMENTATION_SPECIFIC_ERROR, why));
@@ -322,11 +357,13 @@ impl Wire {
             // Only a packet that overtakes the CONNACK can have an invalid alias, and a CONNACK has no code for that.
             let code =
                 if fault.code == code::TOPIC_ALIAS_INVALID { code::PROTOCOL_ERROR } else { fault.code };
+            let start = self.output.len();
             match self.encoder() {
                 Some(mut encoder) => encoder.reject(code, &fault.why),
                 // Return code 1 of MQTT 3 makes a Mosquitto bridge try another version.
                 None => encode::reject_v3(&mut self.output, code),
             }
+            self.trace_sent(start);
         }
         self.disconnect_with(fault.code, &fault.why);
         self.input = BytesMut::new();
@@ -335,9 +372,11 @@ impl Wire {
     }
 
     fn write(&mut self, packet: impl FnOnce(&mut Encoder<'_>)) {
+        let start = self.output.len();
         if let Some(mut encoder) = self.encoder() {
             packet(&mut encoder);
         }
+        self.trace_sent(start);
     }
 
     /// Returns `None` before the CONNECT and after the last packet.

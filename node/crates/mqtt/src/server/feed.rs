@@ -218,9 +218,9 @@ impl Registration {
     }
 
     /// Makes the connection a member of a shared subscription's group.
-    pub(super) fn join(&self, handle: Handle, group: v1::MqttGroupId, credit: u32) {
+    pub(super) fn join(&self, handle: Handle, join: v1::FeedJoin) {
         let State { shards, filters, .. } = &mut *self.feeds.state.lock();
-        filters.join(shards, self.serial, handle, group, credit);
+        filters.join(shards, self.serial, handle, join);
     }
 
     pub(super) fn unsubscribe(&self, handle: Handle) {

@@ -40,6 +40,8 @@ struct State {
     /// The missed messages that follow `items`, at most one backlog for each shard.
     missed: Vec<Backlog>,
     dismissal: Option<Dismissal>,
+    /// True if the operator has sent the connection a command.
+    has_commands: bool,
     waker: Option<Waker>,
 }
 
@@ -79,6 +81,8 @@ pub(super) enum Dismissal {
     /// Nothing of this connection may be stored any more: the edge was suspended for longer than a fence lasts, or the cluster
     /// is read-only.
     Stale,
+    /// An operator has disconnected the client.
+    ByOperator,
 }
 
 impl Inbox {
@@ -150,13 +154,20 @@ impl Inbox {
         });
     }
 
-    /// Returns the dismissal, if there is one, and wakes the task at the next change of the inbox.
-    pub(super) fn watch(&self, context: &Context<'_>) -> Option<Dismissal> {
+    pub(super) fn signal_commands(&self) {
+        self.change(|state| state.has_commands = true);
+    }
+
+    /// Returns true if the operator has sent new commands, and wakes the task at the next change of the inbox.
+    ///
+    /// # Errors
+    /// The connection must close.
+    pub(super) fn watch(&self, context: &Context<'_>) -> Result<bool, Dismissal> {
         let mut state = self.state.lock();
         if !state.waker.as_ref().is_some_and(|waker| waker.will_wake(context.waker())) {
             state.waker = Some(context.waker().clone());
         }
-        state.dismissal
+        state.dismissal.map_or(Ok(std::mem::take(&mut state.has_commands)), Err)
     }
 
     /// Takes the next item. A delivery is taken only if `is_wanted` accepts it.
@@ -198,6 +209,17 @@ impl Inbox {
         queued.close_missed();
         let backlog = |item| if let Item::Backlog(backlog) = item { Some(backlog) } else { None };
         queued.items.into_iter().filter_map(backlog).collect()
+    }
+
+    /// Returns the number of queued messages, and the backlogs.
+    pub(super) fn waiting(&self) -> (usize, Vec<Backlog>) {
+        let state = self.state.lock();
+        let backlog =
+            |item: &Item| if let Item::Backlog(backlog) = item { Some(backlog.clone()) } else { None };
+        let mut backlogs: Vec<_> = state.items.iter().filter_map(backlog).collect();
+        let messages = state.items.len() - backlogs.len();
+        backlogs.extend_from_slice(&state.missed);
+        (messages, backlogs)
     }
 
     /// Returns true while so many items are queued that no subscription may add its retained messages.

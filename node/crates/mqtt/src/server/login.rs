@@ -1,11 +1,16 @@
 //! The start of a connection: reading the CONNECT and authenticating the client.
 
-use super::{Cluster, Service, link::Link};
-use crate::protocol::{self as mqtt, Authentication, Connect, LoginRefusal, Packet};
+use super::{
+    Cluster, Service,
+    link::Link,
+    live::{ClientNames, Masking},
+};
+use crate::protocol::{self as mqtt, Authentication, Connect, LoginRefusal, Packet, describe};
 use banyan_edge_core::{guard::CredentialWatch, presence::Cause};
 use banyan_model::Entity;
 use banyan_net::{ConnectionSlot, HalfOpen, Peer, Share, TenantId, TenantMemory};
-use banyan_proto::v1::LoginKind;
+use banyan_proto::v1::{LoginKind, TraceDirection};
+use banyan_registry::device;
 use http::HeaderMap;
 use std::{
     sync::Arc,
@@ -56,7 +61,17 @@ pub(super) async fn log_in(
         };
     let identifying = service.stop.run_until_cancelled(identify(service, peer, &connect, half_open));
     // On timeout no CONNACK is sent, because some clients never reconnect after "server unavailable".
-    let (cluster, client) = timeout(IDENTIFY_TIMEOUT, identifying).await.ok()??;
+    let Ok(identified) = timeout(IDENTIFY_TIMEOUT, identifying).await else {
+        trace_failure(
+            service,
+            &mut link,
+            peer,
+            &connect,
+            "timed out waiting for a rate limit or for the cluster",
+        );
+        return None;
+    };
+    let (cluster, client) = identified?;
     match client {
         Ok((Authentication { client, .. }, ..)) if ConnectionSlot::current().is_displaced() => {
             service.metrics.refusals.add(
@@ -66,6 +81,7 @@ pub(super) async fn log_in(
                 "",
                 ConnectionSlot::DISPLACED,
             );
+            trace_failure(service, &mut link, peer, &connect, ConnectionSlot::DISPLACED);
             link.wire.reject_over_quota(ConnectionSlot::DISPLACED);
             link.end().await;
             None
@@ -80,7 +96,8 @@ pub(super) async fn log_in(
             cluster,
         }),
         Err(refusal) => {
-            report_rejection(service, peer, &connect, &refusal);
+            let why = report_rejection(service, peer, &connect, &refusal);
+            trace_failure(service, &mut link, peer, &connect, &why);
             link.wire.reject(&refusal);
             link.end().await;
             None
@@ -88,8 +105,29 @@ pub(super) async fn log_in(
     }
 }
 
-/// Tells the operator why a login has failed. The client itself learns less, so that it cannot probe for devices.
-fn report_rejection(service: &Service, peer: &Peer, connect: &Connect, refusal: &LoginRefusal) {
+/// Adds a failed login, and the packets that follow, to the traces that select the client by the names that it has claimed.
+fn trace_failure(service: &Service, link: &mut Link, peer: &Peer, connect: &Connect, why: &str) {
+    if !service.live.traces.has_any() {
+        return;
+    }
+    let user = connect.user.as_deref().unwrap_or_default();
+    let password = String::from_utf8_lossy(connect.password.as_deref().unwrap_or_default());
+    let claimed = service.guard.claimed_device(peer, user, &password);
+    let names = ClientNames {
+        client_id: connect.client_id.as_str().into(),
+        user: user.into(),
+        device: claimed.as_ref().and_then(device::name_at).unwrap_or_default().into(),
+        session: 0,
+        address: peer.address,
+    };
+    link.wire.set_tap(service.live.traces.tap(&names, Masking::default));
+    link.wire.trace(TraceDirection::In, || describe::connect(connect));
+    link.wire.trace(TraceDirection::None, || format!("login failed: {why}").into());
+}
+
+/// Tells the operator why a login has failed, and returns that reason. The client itself learns less, so that it cannot probe
+/// for devices.
+fn report_rejection(service: &Service, peer: &Peer, connect: &Connect, refusal: &LoginRefusal) -> String {
     service.metrics.logins_rejected.inc();
     let user = connect.user.as_deref().unwrap_or_default();
     let password = String::from_utf8_lossy(connect.password.as_deref().unwrap_or_default());
@@ -109,13 +147,9 @@ fn report_rejection(service: &Service, peer: &Peer, connect: &Connect, refusal: 
     };
     // Without a password, the user name may be a token.
     let user = if connect.password.is_some() { user } else { "" };
-    service.metrics.refusals.add(
-        user,
-        &connect.client_id,
-        peer.address,
-        "",
-        &format!("{}{known}", refusal.why()),
-    );
+    let why = format!("{}{known}", refusal.why());
+    service.metrics.refusals.add(user, &connect.client_id, peer.address, "", &why);
+    why
 }
 
 /// Reads the first packet, possibly over a WebSocket. Returns `None` if the connection is already closed.

@@ -4,13 +4,14 @@
 //! packets in order, `publish` stores its messages, `subscribe` changes its subscriptions, `deliver` sends it messages,
 //! `window` tracks those until they are acknowledged, `backlog` reads stored ones, `store` saves the session, and `finish`
 //! ends the connection. `api` passes the messages on some topics to another protocol instead. `output_memory` charges
-//! large messages to the memory budget.
+//! large messages to the memory budget, and `inspect` serves the operator.
 
 mod api;
 mod backlog;
 mod deferred;
 mod deliver;
 mod finish;
+mod inspect;
 mod output_memory;
 mod publish;
 mod requests;
@@ -21,15 +22,16 @@ mod window;
 
 use super::{
     Cluster, Service, batcher::Origin, clients::ClientRegistration, feed::Registration, inbox::Dismissal,
-    link::Link, login::log_in,
+    link::Link, live::LiveConnection, login::log_in,
 };
 use crate::{
     protocol::{DisconnectReason, Packet, Wire},
     topics::ClientTopics,
 };
-use banyan_edge_core::{guard::CredentialWatch, presence::Connected};
+use banyan_edge_core::{guard::CredentialWatch, metrics::GaugeGuard, presence::Connected};
 use banyan_model::Entity;
 use banyan_net::{Channel, ConnectionSlot, NewConnection, Share};
+use banyan_proto::v1::TraceDirection;
 use socket2::SockRef;
 use std::{
     future::poll_fn,
@@ -85,6 +87,8 @@ struct Session {
     topics: ClientTopics,
     client: ClientRegistration,
     feed: Registration,
+    live: Arc<LiveConnection>,
+    connected_ms: i64,
     link: Link,
     reading: Reading,
     /// Memory for the packets that are being received.
@@ -124,6 +128,10 @@ impl From<Dismissal> for Ending {
             Dismissal::Unconfirmed => {
                 Ending::Closed(DisconnectReason::ServerBusy, "the edge cannot reach the cluster")
             }
+            Dismissal::ByOperator => Ending::Closed(
+                DisconnectReason::AdministrativeAction,
+                "an operator has disconnected the client",
+            ),
             Dismissal::Stale => Ending::Fenced(DisconnectReason::ServerBusy),
         }
     }
@@ -146,6 +154,12 @@ type Step = Result<bool, Ending>;
 impl Session {
     /// Serves the client until one end closes the connection.
     async fn run(&mut self) -> Ending {
+        let _listed = self.service.live.enter(self.feed.serial, &self.live);
+        self.attach_traces();
+        let metrics = &self.service.metrics;
+        let sessions =
+            if self.store.is_persistent { &metrics.persistent_sessions } else { &metrics.clean_sessions };
+        let _counted = GaugeGuard::of(sessions.clone());
         let credential = self.credential.clone();
         let stop = self.service.stop.clone();
         let mut credential_ended = pin!(credential.ended());
@@ -185,8 +199,8 @@ impl Session {
         if self.feed.feeds.was_suspended(now) && self.store.is_recorded() {
             return Err(Dismissal::Stale.into());
         }
-        if let Some(dismissal) = self.feed.inbox.watch(context) {
-            return Err(dismissal.into());
+        if self.feed.inbox.watch(context)? {
+            self.execute_commands();
         }
         self.refresh_acl()?;
         let mut has_progressed = self.receive(context, now)?;
@@ -303,5 +317,8 @@ impl Session {
     /// Reports a rejection to the operator.
     fn report(&self, topic: &str, why: &str) {
         self.service.metrics.report(&self.origin, topic, why);
+        self.link.wire.trace(TraceDirection::None, || {
+            if topic.is_empty() { why.to_owned() } else { format!("{why} (topic {topic:?})") }.into()
+        });
     }
 }

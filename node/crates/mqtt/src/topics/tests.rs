@@ -71,3 +71,28 @@ fn delivered(publisher: &ClientTopics, topic: &str, subscriber: &ClientTopics, t
     assert_eq!(found.count(), 1, "{text} for {}", show(&to.address));
     Some(topic)
 }
+
+#[test]
+fn filters_for_the_client_events_of_emqx_are_rejected_with_the_alternative() {
+    for settings in ["", "emqx_topics = true"] {
+        let operator = client(&topics(settings), OPERATOR);
+        for below in
+            ["+/clients/+/connected", "a/clients/b/disconnected", "+/clients/+/+", "+/clients/#", "#"]
+        {
+            let refusal = operator.filter(&format!("$SYS/brokers/{below}")).unwrap_err();
+            assert!(refusal.why.contains("+/connection"), "{below}: {}", refusal.why);
+        }
+        assert!(operator.filter("$SYS/#").is_ok());
+    }
+}
+
+#[test]
+fn the_registry_topics_may_be_secret_under_every_name() {
+    let rules = topics("[[topics]]\nfrom = 'config/get'\nto = 'desired'");
+    let home = client(&rules, HOME);
+    for topic in ["desired", "reported", "config/get", "$apps/other/reported", "$share/invalid"] {
+        assert!(home.may_be_secret(topic), "{topic}");
+    }
+    assert!(client(&rules, OPERATOR).may_be_secret("home/desired"));
+    assert!(!home.may_be_secret("tele/power") && !home.may_be_secret("$SYS/broker/uptime"));
+}

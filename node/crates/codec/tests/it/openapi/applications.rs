@@ -3,7 +3,7 @@
 
 use serde_json::{Map, Value as Json, json};
 
-use super::{fleet, visit};
+use super::{fleet, live, visit};
 
 /// Abbreviation for the path prefix `/applications/{application}`.
 const OWN: &str = "~";
@@ -83,7 +83,7 @@ pub(super) fn part(whole: &Json) -> Json {
             (path, item)
         })
         .collect();
-    for (path, item) in fleet::paths() {
+    for (path, item) in fleet::paths().into_iter().chain(live::paths()) {
         let mut item = simplified(&item);
         let operations = item.as_object_mut().expect("operations").values_mut();
         operations.filter_map(Json::as_object_mut).for_each(use_json);

@@ -1,6 +1,6 @@
 //! Paths of the tree with their operations.
 
-use super::{fleet, readings, schemas::reference};
+use super::{fleet, live, readings, schemas::reference};
 use banyan_model::{
     ResourceType,
     tables::{self, Category, ChildDef, MethodSupport, TypeDef},
@@ -77,7 +77,7 @@ pub(super) fn all() -> Json {
     walk(&mut tree, "", ResourceType::SclBase, &mut Vec::new());
     let paths = tree.iter().map(|(path, types)| (path_of(path), item(path, types)));
     let extra = tree.iter().flat_map(|(path, types)| extra_paths(path, types));
-    Json::Object(paths.chain(extra).chain(fleet::paths()).collect())
+    Json::Object(paths.chain(extra).chain(fleet::paths()).chain(live::paths()).collect())
 }
 
 /// Returns the paths below a resource that the tables do not list: a channel's long-polling endpoint, a container's

@@ -1,6 +1,6 @@
 //! JSON Schemas for representations in responses, CREATE requests and UPDATE requests.
 
-use super::{fleet, readings};
+use super::{fleet, live, readings};
 use banyan_model::{
     ResourceType,
     tables::{self, AttributeDef, Category, FieldDef, FieldKind, Mode, Shape, StructDef},
@@ -40,7 +40,7 @@ pub(super) fn all() -> Json {
             schemas.insert(def.root_element.to_owned(), rooted(def.root_element, reference(def.name)));
         }
     }
-    let extra = readings::schemas().into_iter().chain(fleet::schemas());
+    let extra = readings::schemas().into_iter().chain(fleet::schemas()).chain(live::schemas());
     schemas.extend(extra.map(|(name, schema)| (name.to_owned(), schema)));
     Json::Object(schemas)
 }

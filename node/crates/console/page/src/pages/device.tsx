@@ -11,6 +11,7 @@ import type { DeviceRecord } from "../registry";
 import { type Resource, children } from "../resource";
 import { to } from "../route";
 import { useEdges } from "../traffic";
+import { Connections } from "./device-connections";
 import { History, Problems } from "./device-history";
 import { BlockButton, Changes, DesiredState, RecordRows, Rows, Values, facts, useRecord } from "./device-record";
 import { DeviceResources } from "./device-resources";
@@ -79,6 +80,7 @@ export function Device({ scl, session, route: { path } }: View) {
       )}
       {record && (
         <>
+          {record.protocol === "mqtt" && <Connections of={record} scl={scl} />}
           <DesiredState of={record} />
           <History of={record} />
           <Changes of={record} scl={scl} />

@@ -14,7 +14,6 @@ use banyan_registry::{
     history::{self, EventKind},
     records,
     search::CONTACT_PRECISION_MS,
-    values,
 };
 use std::{
     collections::{BTreeSet, HashMap},
@@ -22,8 +21,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The label, and its value, of the devices whose connection events are published.
-const PUBLISHING_LABEL: (&str, &str) = ("banyan.events", "connections");
 /// Time within which a new event is stored, and a repeated one.
 const NEWS_DELAY: Duration = Duration::from_secs(15);
 const REPEATS_DELAY: Duration = Duration::from_millis(CONTACT_PRECISION_MS.unsigned_abs());
@@ -168,9 +165,7 @@ impl Histories {
 }
 
 fn size(name: &str, events: &[v1::DeviceEvent]) -> usize {
-    let event =
-        |one: &v1::DeviceEvent| size_of_val(one) + one.detail.len() + one.source.len() + one.edge.len();
-    ENTRY_BYTES + name.len() + events.iter().map(event).sum::<usize>()
+    ENTRY_BYTES + name.len() + history::size(events)
 }
 
 /// Returns the position of the event that a new one repeats, and that event.
@@ -228,7 +223,7 @@ impl RequestRouter {
                 Some(history) => history.clone(),
                 None => shard.peek_records(|view| records::history(view, &record))?,
             };
-            if values::get(&record.labels, PUBLISHING_LABEL.0) == Some(PUBLISHING_LABEL.1) {
+            if history::is_published(&record) {
                 let connections: Vec<_> =
                     events.iter().filter(|event| EventKind::of(event).is_connection()).cloned().collect();
                 if !connections.is_empty() {

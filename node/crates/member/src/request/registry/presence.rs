@@ -151,6 +151,11 @@ impl Presence {
         now.duration_since(self.since) < SETTLED_AFTER
     }
 
+    /// Returns true once an edge that has not reported to this leader counts as failed.
+    pub(crate) fn has_heard_all_edges(&self, now: Instant) -> bool {
+        now.duration_since(self.since) >= EDGE_TIMEOUT
+    }
+
     pub(super) fn connected(&self) -> usize {
         self.connected
     }

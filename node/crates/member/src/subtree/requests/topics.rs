@@ -9,7 +9,7 @@ use crate::subtree::{
     state::view::{View, ViewError},
 };
 use banyan_broker::{
-    Slots, address,
+    Slots, address, listing,
     records::{self, Connection},
     search::{self, Merge, Query, Source, Walk},
 };
@@ -164,6 +164,15 @@ impl ShardHandle {
         count: usize,
     ) -> Result<Vec<Connection>, ShardError> {
         self.read_slots(self.slots(), |view| records::connections(view, edge, after, count))
+    }
+
+    /// Continues a search for offline sessions after a key, and returns the key from which to continue.
+    pub(crate) fn offline_sessions(
+        &self,
+        query: &v1::OfflineSessionQuery,
+        after: &[u8],
+    ) -> Result<listing::SessionsStep, ShardError> {
+        self.read_slots(self.slots(), |view| listing::offline_sessions(view, &self.inner.scl, query, after))
     }
 
     /// Returns the edges that have connections.

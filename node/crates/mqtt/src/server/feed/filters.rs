@@ -161,21 +161,14 @@ impl Filters {
         Handle(id)
     }
 
-    pub(super) fn join(
-        &mut self,
-        shards: &Shards,
-        serial: u64,
-        handle: Handle,
-        group: v1::MqttGroupId,
-        credit: u32,
-    ) {
+    pub(super) fn join(&mut self, shards: &Shards, serial: u64, handle: Handle, join: v1::FeedJoin) {
         let Some(entry) = self.filters.get_mut(&handle.0) else { return };
         let Some(subscriber) = entry.subscribers.get_mut(&serial).filter(|one| one.membership.is_none())
         else {
             return;
         };
         self.count += 1;
-        let join = v1::FeedJoin { member: self.count, group: Some(group), selectors: Vec::new(), credit };
+        let join = v1::FeedJoin { member: self.count, ..join };
         subscriber.membership = Some(Box::new(join.clone()));
         self.members.add(join.member, (handle.0, serial), Arc::clone(&subscriber.inbox));
         shards.send(&entry.scopes, |slots| entry.join_request(&join, slots));
@@ -189,7 +182,7 @@ impl Filters {
             let Some(join) = membership else { continue };
             self.members.remove(join.member);
             shards.send(&entry.scopes, |_| Request::Leave(join.member));
-            self.join(shards, serial, Handle(id), join.group.unwrap_or_default(), join.credit);
+            self.join(shards, serial, Handle(id), *join);
         }
     }
 

@@ -78,6 +78,10 @@ impl Outgoing {
         }
     }
 
+    pub(super) fn unsent_count(&self) -> usize {
+        self.unsent.len()
+    }
+
     fn queue(&mut self, unsent: Unsent) {
         self.unsent_bytes += unsent.delivery.message.bytes();
         self.unsent.push_back(unsent);

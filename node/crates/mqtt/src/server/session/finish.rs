@@ -4,7 +4,8 @@ use super::{Ending, FINISH_TIMEOUT, Reading, Session};
 use crate::{protocol::DisconnectReason, server::inbox::Dismissal};
 use banyan_edge_core::presence::Cause;
 use banyan_program::clock;
-use banyan_proto::v1;
+use banyan_proto::v1::{self, TraceDirection};
+use banyan_registry::history;
 use std::{
     future::poll_fn,
     task::{Context, Poll},
@@ -100,6 +101,9 @@ impl Session {
             }
         };
         counter.inc();
+        self.link.wire.trace(TraceDirection::None, || {
+            format!("closed: {}", history::cause(&history::event(cause, detail, String::new(), at_ms))).into()
+        });
         if let Some(presence) = self.presence.take() {
             presence.record(cause, detail, self.origin.address, at_ms);
         }

@@ -12,6 +12,7 @@ use super::{
 use crate::{
     protocol::{
         Accept, Connect, LastWill, LoginRefusal, MessageRefusal, RefusalCause, SESSION_EXPIRY_MAX, Version,
+        describe,
     },
     server::{
         Service,
@@ -19,6 +20,7 @@ use crate::{
         content::Classifier,
         document::{DocumentStore, UNLIMITED},
         inbox::{Backlog, BacklogKind},
+        live::{ClientNames, LiveConnection, session_hash},
         login::AuthenticatedClient,
     },
 };
@@ -27,8 +29,8 @@ use banyan_edge_core::presence::Cause;
 use banyan_model::Path;
 use banyan_net::{Share, TenantId};
 use banyan_program::{backoff::Backoff, clock};
-use banyan_proto::v1::{self, BrokerStatus, broker_operation::Kind};
-use banyan_registry::Protocol;
+use banyan_proto::v1::{self, BrokerStatus, TraceDirection, broker_operation::Kind};
+use banyan_registry::{Protocol, device};
 use bytes::Bytes;
 use socket2::{Socket, TcpKeepalive};
 use std::{future::poll_fn, net::SocketAddr, sync::Arc, time::Duration};
@@ -87,11 +89,20 @@ pub(super) async fn start(
     let memory = service.guard.memory(TenantId::of(&cluster.scl, &entity));
     let feed = cluster.feeds.register(topics.session().slot(), memory);
     let origin = Arc::new(Origin {
-        client: xxhash_rust::xxh3::xxh3_64(topics.session().to_string().as_bytes()),
+        client: session_hash(topics.session()),
         entity: entity.0.clone(),
         client_id: connect.client_id.clone(),
         address,
     });
+    let device = cluster.scl.local_path(&entity.0);
+    let names = ClientNames {
+        client_id: client_id.into(),
+        user: user.unwrap_or_default().into(),
+        device: device.as_ref().and_then(device::name_at).unwrap_or_default().into(),
+        session: origin.client,
+        address,
+    };
+    let live = LiveConnection::new(names, &feed.inbox);
     let client = service.clients.enter(topics.session().clone(), &origin, &feed.inbox).await;
     let window = Window::new(connect.receive_max, service.limits.in_flight_max, rand::random());
     let mut session = Box::new(Session {
@@ -104,6 +115,8 @@ pub(super) async fn start(
         topics,
         client,
         feed,
+        live,
+        connected_ms: clock::now_ms(),
         link,
         reading: Reading::Open,
         share: Share::default(),
@@ -114,6 +127,8 @@ pub(super) async fn start(
         store: Store::new(connect.session_expiry),
         api: None,
     });
+    session.attach_traces();
+    session.link.wire.trace(TraceDirection::In, || describe::connect(&connect));
     let accepted = session.resume(&mut connect).await.and_then(|is_session_present| {
         let accept = Accept {
             assigned_client_id: assigned.as_deref(),
@@ -127,7 +142,6 @@ pub(super) async fn start(
         session.reject(failure).await;
         return None;
     }
-    let device = session.cluster.scl.local_path(&session.entity.0);
     session.presence = device.and_then(|device| service.guard.presence().connect(&device, Protocol::Mqtt));
     if let Some(presence) = &session.presence {
         presence.record(Cause::Connected, "MQTT", address, clock::now_ms());
@@ -355,6 +369,10 @@ impl Session {
             } else {
                 self.link.wire.reject_over_quota(&why);
             }
+        } else {
+            self.link
+                .wire
+                .trace(TraceDirection::None, || "closed: failed to start the session".to_owned().into());
         }
         if self.store.is_recorded() {
             let session = Some(self.topics.session().into());

@@ -328,7 +328,7 @@ impl Session {
             let Some((will, delay_seconds)) = will.filter(|_| is_current) else { return };
             let delay = Duration::from_secs(delay_seconds).min(expiry);
             let is_back = poll_fn(|context| match inbox.watch(context) {
-                Some(Dismissal::TakenOver) => Poll::Ready(()),
+                Err(Dismissal::TakenOver) => Poll::Ready(()),
                 _ => Poll::Pending,
             });
             if !delay.is_zero()

@@ -5,6 +5,7 @@
 
 use super::{Ending, Session, requests::Continuation};
 use crate::{
+    metrics::printable,
     protocol::{
         DisconnectReason, MessageRefusal, QoS, RefusalCause, RetainedWanted, Subscription, SubscriptionAnswer,
     },
@@ -16,6 +17,8 @@ use crate::{
     topics::ClientTopics,
 };
 use banyan_broker::Position;
+use banyan_edge_core::metrics::GaugeGuard;
+use banyan_metrics::Gauge;
 use banyan_model::Path;
 use banyan_net::FairPermit;
 use banyan_proto::v1;
@@ -50,6 +53,7 @@ struct Entry {
     handle: Option<Handle>,
     /// Counts the subscription against the limit of its entity.
     _permit: FairPermit,
+    _counted: GaugeGuard<Gauge>,
 }
 
 /// A SUBSCRIBE in progress.
@@ -66,6 +70,10 @@ pub(super) struct Subscribing {
 impl Subscriptions {
     pub(super) fn all(&self) -> impl Iterator<Item = &Arc<ActiveSubscription>> {
         self.entries.values().map(|entry| &entry.subscription)
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.entries.len()
     }
 
     /// Returns the subscriptions that have a position of their own.
@@ -187,7 +195,9 @@ impl Session {
         *no_local_count += usize::from(options.leaves_out_own);
         let subscription =
             Arc::new(ActiveSubscription { options, filter: Arc::new(filter), sender: *sender, since });
-        let entry = Entry { subscription: Arc::clone(&subscription), handle, _permit: permit };
+        let counted = GaugeGuard::of(self.service.metrics.subscriptions.clone());
+        let entry =
+            Entry { subscription: Arc::clone(&subscription), handle, _permit: permit, _counted: counted };
         entries.insert(subscription.options.filter.as_str().into(), Box::new(entry));
         Ok(subscription)
     }
@@ -246,7 +256,13 @@ impl Session {
             let sessions = self.topics.session().parent().and_then(|collection| collection.parent());
             let name = group_name(&self.topics.owner().0, filter);
             let group = v1::MqttGroupId { sessions: sessions.map(Into::into), name, number };
-            self.feed.join(handle, group, self.outgoing.window.size().into());
+            let join = v1::FeedJoin {
+                group: Some(group),
+                credit: self.outgoing.window.size().into(),
+                client_id: printable(&self.live.names.client_id),
+                ..v1::FeedJoin::default()
+            };
+            self.feed.join(handle, join);
         }
     }
 

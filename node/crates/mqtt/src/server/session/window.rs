@@ -80,6 +80,10 @@ impl Window {
         self.size.get()
     }
 
+    pub(super) fn sent(&self) -> usize {
+        self.sent
+    }
+
     pub(super) fn is_full(&self) -> bool {
         self.entries.len() >= usize::from(self.size.get())
     }
