@@ -19,6 +19,7 @@ mod neighbors;
 mod presence;
 mod provisioning;
 mod read_back;
+mod secret_values;
 mod stopped_shard;
 mod story;
 mod undo;

@@ -2,11 +2,13 @@
 
 mod api;
 mod campaigns;
+mod enrollment;
 mod failures;
 mod import;
 mod model;
 mod presence;
 mod presets;
+mod secret_values;
 mod wide;
 
 use std::io;

@@ -9,8 +9,10 @@ use prost::Message;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Messages that hold secrets. Their `Debug` is written by hand.
-const SECRETS: [&str; 7] =
-    ["ResolvedKey", "Bootstrap", "OpenConnection", "ProvisionedKey", "RotatedKey", "DeviceSecret", "AccountSecret"];
+const SECRETS: [&str; 10] = [
+    "ResolvedKey", "Bootstrap", "OpenConnection", "ProvisionedKey", "RotatedKey", "DeviceSecret", "AccountSecret", "DeviceValue",
+    "OpenedSecrets", "OpenedValue",
+];
 
 fn main() -> Result<(), Box<dyn Error>> {
     let package = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
@@ -40,6 +42,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     builder = builder.boxed("banyan.v1.RegistryOperation.kind.put").boxed("banyan.v1.RegistryResponse.kind.device");
     builder = builder.boxed("banyan.v1.RegistryResponse.kind.account").boxed("banyan.v1.Command.operation.restore");
     builder = builder.boxed("banyan.v1.RegistryOperation.kind.campaign");
+    builder = builder.boxed("banyan.v1.DeviceValue.sealed");
     for secret in SECRETS {
         builder = builder.skip_debug([format!("banyan.v1.{secret}")]);
     }

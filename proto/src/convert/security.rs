@@ -56,6 +56,25 @@ impl fmt::Debug for v1::RotatedKey {
     }
 }
 
+impl fmt::Debug for v1::DeviceValue {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let value = if self.is_secret { "***" } else { &self.value };
+        f.debug_struct("DeviceValue").field("key", &self.key).field("value", &value).finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for v1::OpenedSecrets {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("OpenedSecrets").field("values", &self.values).finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for v1::OpenedValue {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("OpenedValue").field("key", &self.key).finish_non_exhaustive()
+    }
+}
+
 impl fmt::Debug for v1::DeviceSecret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("DeviceSecret").finish_non_exhaustive()

@@ -2634,12 +2634,19 @@ impl CampaignState {
         }
     }
 }
+/// The leader moves the `value` of a secret into `sealed` before it enters the log, and leaves a mask. Secrets require the feature
+/// `fleet-operations` (docs/decisions/0145).
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
 pub struct DeviceValue {
     #[prost(string, tag = "1")]
     pub key: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub value: ::prost::alloc::string::String,
+    #[prost(bool, tag = "3")]
+    pub is_secret: bool,
+    #[prost(message, optional, boxed, tag = "4")]
+    pub sealed: ::core::option::Option<::prost::alloc::boxed::Box<SealedSecret>>,
 }
 /// Stored in the slot of `scls/NAME`, whatever the protocol.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2707,6 +2714,12 @@ pub struct DeviceRecord {
     /// The last two stored contacts were hours apart.
     #[prost(bool, tag = "40")]
     pub connects_rarely: bool,
+    /// The secrets that templates use, with keys of the form `secret:NAME`.
+    #[prost(message, repeated, tag = "23")]
+    pub secrets: ::prost::alloc::vec::Vec<DeviceValue>,
+    /// The password that the device shares with others. It is valid until the device has used `next`.
+    #[prost(message, optional, tag = "24")]
+    pub enrollment: ::core::option::Option<SealedSecret>,
 }
 /// The names with which a device authenticates, besides its own. Each has a `LoginPointer`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2719,6 +2732,9 @@ pub struct DeviceLogins {
     /// The SHA-256 of a bearer token, in hexadecimal.
     #[prost(string, tag = "3")]
     pub token: ::prost::alloc::string::String,
+    /// `USER/SERIAL`, with the user that the device shares with others. Requires the feature `fleet-operations`.
+    #[prost(string, tag = "4")]
+    pub enrollment: ::prost::alloc::string::String,
 }
 /// `sealed` is a `DeviceSecret`, encrypted with AES-256-GCM. `digest` is an HMAC, which tells equal secrets apart from others.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2930,11 +2946,16 @@ pub struct PutDevice {
     /// Set by the leader.
     #[prost(bool, tag = "7")]
     pub created_scl: bool,
-    /// These two require the feature `fleet-operations`. With `keeps_block`, a new secret does not unblock the device.
+    /// The following require the feature `fleet-operations`. With `keeps_block`, a new secret does not unblock the device.
     #[prost(bool, tag = "8")]
     pub keeps_block: bool,
     #[prost(enumeration = "LoginKind", repeated, tag = "9")]
     pub removed_logins: ::prost::alloc::vec::Vec<i32>,
+    #[prost(message, repeated, tag = "10")]
+    pub secrets: ::prost::alloc::vec::Vec<DeviceValue>,
+    /// The shared password. The leader then generates `secret`, which the device receives in its first session.
+    #[prost(message, optional, tag = "11")]
+    pub enrollment: ::core::option::Option<NewSecret>,
 }
 /// `replaces` is a device that the login name points to, although its record does not have that name.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3072,7 +3093,7 @@ pub struct RegistryResults {
 pub struct RegistryResult {
     #[prost(enumeration = "RegistryStatus", tag = "1")]
     pub status: i32,
-    /// For REGISTRY_STATUS_REJECTED.
+    /// For REGISTRY_STATUS_REJECTED. With another status, a note for the operator.
     #[prost(string, tag = "2")]
     pub reason: ::prost::alloc::string::String,
     /// For REGISTRY_STATUS_TAKEN.
@@ -3172,7 +3193,10 @@ pub struct RegistryEntry {
 pub struct RegistryQuery {
     #[prost(fixed64, tag = "1")]
     pub slot: u64,
-    #[prost(oneof = "registry_query::Kind", tags = "2, 3, 4, 9, 5, 6, 7, 8, 40, 41, 42")]
+    #[prost(
+        oneof = "registry_query::Kind",
+        tags = "2, 3, 4, 9, 5, 6, 7, 8, 40, 41, 42, 10"
+    )]
     pub kind: ::core::option::Option<registry_query::Kind>,
 }
 /// Nested message and enum types in `RegistryQuery`.
@@ -3208,12 +3232,18 @@ pub mod registry_query {
         /// Response: `campaign_ids`.
         #[prost(bool, tag = "42")]
         CampaignIds(bool),
+        /// The name of an application. Response: `secrets`. Requires the feature `fleet-operations`.
+        #[prost(string, tag = "10")]
+        Secrets(::prost::alloc::string::String),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RegistryResponse {
     /// Unset if nothing was found.
-    #[prost(oneof = "registry_response::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 40, 41, 42")]
+    #[prost(
+        oneof = "registry_response::Kind",
+        tags = "1, 2, 3, 4, 5, 6, 7, 40, 41, 42, 8"
+    )]
     pub kind: ::core::option::Option<registry_response::Kind>,
 }
 /// Nested message and enum types in `RegistryResponse`.
@@ -3242,7 +3272,33 @@ pub mod registry_response {
         Tally(super::TallyPage),
         #[prost(message, tag = "42")]
         CampaignIds(super::CampaignIds),
+        #[prost(message, tag = "8")]
+        Secrets(super::OpenedSecrets),
     }
+}
+/// The decrypted secrets of one device.
+#[derive(Clone, PartialEq, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct OpenedSecrets {
+    #[prost(message, repeated, tag = "1")]
+    pub values: ::prost::alloc::vec::Vec<OpenedValue>,
+    /// The secrets from which `values` are made.
+    #[prost(string, repeated, tag = "2")]
+    pub texts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The keys whose reported values are masked. The device may still report a secret that is no longer desired.
+    #[prost(string, repeated, tag = "3")]
+    pub masked_keys: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// A desired value. `mask` stands for it in the device's reports, and changes whenever the value does.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct OpenedValue {
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub value: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub mask: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LoginName {
@@ -3274,6 +3330,8 @@ pub struct DeviceAccount {
     pub sends_next: bool,
     #[prost(sint64, tag = "10")]
     pub deleted_ms: i64,
+    #[prost(message, optional, tag = "11")]
+    pub enrollment: ::core::option::Option<AccountSecret>,
 }
 /// A hash replaces `secret`, because an older edge would take a `secret` without a password for the empty password.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3434,6 +3492,7 @@ pub enum LoginKind {
     User = 0,
     Certificate = 1,
     Token = 2,
+    Enrollment = 3,
 }
 impl LoginKind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -3445,6 +3504,7 @@ impl LoginKind {
             Self::User => "LOGIN_KIND_USER",
             Self::Certificate => "LOGIN_KIND_CERTIFICATE",
             Self::Token => "LOGIN_KIND_TOKEN",
+            Self::Enrollment => "LOGIN_KIND_ENROLLMENT",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -3453,6 +3513,7 @@ impl LoginKind {
             "LOGIN_KIND_USER" => Some(Self::User),
             "LOGIN_KIND_CERTIFICATE" => Some(Self::Certificate),
             "LOGIN_KIND_TOKEN" => Some(Self::Token),
+            "LOGIN_KIND_ENROLLMENT" => Some(Self::Enrollment),
             _ => None,
         }
     }

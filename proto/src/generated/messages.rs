@@ -127,6 +127,8 @@ const MESSAGES: &[(&str, Again)] = &[
     ("RegistryEntry", again::<v1::RegistryEntry>),
     ("RegistryQuery", again::<v1::RegistryQuery>),
     ("RegistryResponse", again::<v1::RegistryResponse>),
+    ("OpenedSecrets", again::<v1::OpenedSecrets>),
+    ("OpenedValue", again::<v1::OpenedValue>),
     ("LoginName", again::<v1::LoginName>),
     ("DeviceAccount", again::<v1::DeviceAccount>),
     ("AccountSecret", again::<v1::AccountSecret>),

@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use cluster_tests::body::element;
+use cluster_tests::cluster::Config;
 use cluster_tests::device::{Device, Reply};
 use cluster_tests::http::Error;
 use roxmltree::{Document, Node};
 
 use super::strangers::listed;
-use super::{Edge, ended, execute, fault_code, start_for_device};
+use super::{Edge, ended, execute, fault_code, start_for_device, start_with};
 use crate::support::{beside, expect, waiting};
 
 /// An interior node that contains `SSID`.
@@ -66,6 +67,32 @@ fn a_device_receives_a_preset_whenever_it_has_another_value() {
             .unwrap();
         let commands = session(&edge, "open sesame", &[]).await;
         assert_eq!(commands.last(), Some(&format!("Get {OBJECT}/SSID")), "{commands:?}");
+    });
+}
+
+#[test]
+#[ignore = "gate"]
+fn a_device_receives_a_secret_once_and_its_mirror_leaves_it_out() {
+    waiting(Duration::from_secs(120), || async {
+        let (cluster, edge, mut application) =
+            start_with(Config { keys: true, ..Config::single() }, "a").await;
+        let mirror = format!(
+            "<m2m:mgmtObj xmlns:m2m=\"http://uri.etsi.org/m2m\" m2m:id=\"wifi\"><m2m:moID>wifi</m2m:moID>\
+             <m2m:originalMO>{OBJECT}</m2m:originalMO></m2m:mgmtObj>"
+        );
+        expect("an object", 201, application.create("/m2m/scls/a/mgmtObjs", &mirror).await);
+        cluster
+            .ctl(&["preset", "put", "wifi", "--secret", &format!("{OBJECT}/SSID=hidden")], 0)
+            .await
+            .unwrap();
+        let replace = format!("Replace {OBJECT}/SSID hidden");
+        for is_due in [true, false] {
+            let commands = session(&edge, "open sesame", &[]).await;
+            assert!(commands.contains(&format!("Get {OBJECT}/SSID")), "{commands:?}");
+            assert_eq!(commands.contains(&replace), is_due, "{commands:?}");
+            let reply = expect("its leaves", 200, application.retrieve("/m2m/scls/a/mgmtObjs/wifi").await);
+            assert_eq!(element(reply.text(), "SSID"), None, "{}", reply.text());
+        }
     });
 }
 

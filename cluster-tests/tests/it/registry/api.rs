@@ -151,3 +151,32 @@ fn an_import_in_another_encoding_needs_the_parameter() {
         assert_eq!(ada.send("GET devices/a", "", 200).await["labels"]["city"], "Москва");
     });
 }
+
+#[test]
+#[ignore = "gate"]
+fn a_response_warns_about_a_missing_credential_and_about_exposed_secrets() {
+    beside(LIMIT, || async {
+        let cluster = cluster(config(1)).await;
+        let mut ada = Operator::new(&cluster, "ada").await;
+        ada.send("POST devices?protocol=mqtt", "name\na\n", 200).await;
+        ada.send("POST devices/a/block", "", 200).await;
+        for (request, body, status, warning) in [
+            ("PUT devices/a", r#"{"protocol":"mqtt"}"#, 200, "no credential for a"),
+            ("POST devices/a/values", r#"{"apikey":"x"}"#, 200, "apikey is not encrypted"),
+            (
+                "PUT presets/p",
+                r#"{"where":["model=M"],"values":{"pin":{"$secret":"x"}}}"#,
+                201,
+                "report their own model",
+            ),
+        ] {
+            let response = ada.send(request, body, status).await;
+            assert!(
+                response["warnings"][0].as_str().is_some_and(|text| text.contains(warning)),
+                "{response}"
+            );
+        }
+        ada.send("POST devices/a/values", r#"{"pin":{"$secret":"x","other":1}}"#, 400).await;
+        ada.send("POST devices/a/labels", r#"{"pin":{"$secret":"x"}}"#, 400).await;
+    });
+}

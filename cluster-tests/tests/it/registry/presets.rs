@@ -83,7 +83,7 @@ fn an_mqtt_device_is_in_sync_while_it_reports_the_desired_values() {
     });
 }
 
-async fn desired(device: &mut Connection) -> String {
+pub(super) async fn desired(device: &mut Connection) -> String {
     let message =
         timeout(TIMEOUT, device.receive()).await.expect("the desired values arrive").expect("a message");
     device.acknowledge(&message).await.expect("the connection is open");

@@ -19,6 +19,7 @@ pub use crate::registry::{
     },
     changes::{edit_preset, find_preset},
     import::{can_keep_block, restore_device},
+    secrets::application_secrets,
     wide::{WideChange, change_all, check_selector, preview},
 };
 pub use crate::remote_clock::{NodeClocks, RemoteClock};

@@ -2,13 +2,14 @@
 //!
 //! This file has the lookups of single devices, and the writes that everything else is made of. `changes` has what an
 //! operator does to a device or a preset, `import` adds devices, `search` reads all shards, and `wide` previews and applies changes
-//! by selector. `campaigns` has the queries of the nodes about campaigns.
+//! by selector. `campaigns` has the queries of the nodes about campaigns, and `secrets` reads secret values for their device.
 
 pub(crate) mod access;
 pub(crate) mod campaigns;
 pub(crate) mod changes;
 pub(crate) mod import;
 mod search;
+pub(crate) mod secrets;
 pub(crate) mod wide;
 
 pub use changes::PRESETS_LEASE;

@@ -1,5 +1,9 @@
 //! `banyan ctl preset`: desired values for all devices that match a selector.
 
+mod secret_values;
+
+pub(crate) use secret_values::{SecretValues, read_secret_file};
+
 use crate::{
     CtlError, NodeArguments,
     output::Output,
@@ -12,7 +16,7 @@ use banyan_client::{
     registry::{Registry, RegistryError, Search},
 };
 use banyan_proto::v1::{DeviceValue, EditPreset, Preset, RegistryStatus};
-use banyan_registry::{presets, show, values};
+use banyan_registry::{presets, secret_values::warnings as secret_warnings, show, values};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
@@ -39,9 +43,11 @@ pub(crate) struct Put {
     /// Name of the preset
     name: String,
     /// Device.X.Y=VALUE for TR-069, ./X/Y=VALUE for OMA DM, /1/0/1=VALUE for LwM2M, and KEY=VALUE for MQTT. In a value,
-    /// {serial} is a fact or a label of the device, and {serial:4} its last four characters
-    #[arg(required = true, value_name = "NAME=VALUE", value_parser = values::parse)]
+    /// {serial} is a fact or a label of the device, and {serial:4} its last four characters. {secret:pppoe} is a secret of the device
+    #[arg(required_unless_present_any = ["secret", "secret_file"], value_name = "NAME=VALUE", value_parser = values::parse)]
     values: Vec<DeviceValue>,
+    #[command(flatten)]
+    secrets: SecretValues,
     /// KEY=VALUE, KEY!=VALUE or KEY=PREFIX*; can be repeated. Default: all devices
     #[arg(long = "where", value_name = "CONDITION")]
     conditions: Vec<String>,
@@ -59,8 +65,10 @@ pub(crate) struct Set {
     /// Name of the preset
     name: String,
     /// NAME=VALUE sets a value, and NAME- removes it
-    #[arg(value_name = "NAME=VALUE", value_parser = registry::edit, required_unless_present_any = ["conditions", "percent"])]
+    #[arg(value_name = "NAME=VALUE", value_parser = registry::edit, required_unless_present_any = ["conditions", "percent", "secret", "secret_file"])]
     edits: Vec<Edit>,
+    #[command(flatten)]
+    secrets: SecretValues,
     /// KEY=VALUE, KEY!=VALUE or KEY=PREFIX*; can be repeated, and replaces all conditions of the preset
     #[arg(long = "where", value_name = "CONDITION")]
     conditions: Vec<String>,
@@ -117,9 +125,10 @@ pub(crate) async fn run(command: Command, output: Output) -> Result<(), CtlError
 }
 
 async fn put(
-    Put { name, values, conditions, percent, review, node }: Put,
+    Put { name, mut values, secrets, conditions, percent, review, node }: Put,
     output: Output,
 ) -> Result<(), CtlError> {
+    values.extend(secrets.read()?);
     let (_, registry) = registry::open(&node).await?;
     let preset = Preset { name: name.clone(), conditions, percent, values };
     let stored = find_preset(&registry, &name).await.map_err(failed)?;
@@ -135,9 +144,10 @@ async fn put(
 }
 
 async fn set(
-    Set { name, edits, conditions, percent, review, node }: Set,
+    Set { name, mut edits, secrets, conditions, percent, review, node }: Set,
     output: Output,
 ) -> Result<(), CtlError> {
+    edits.extend(secrets.read()?.into_iter().map(Edit::Set));
     let (_, registry) = registry::open(&node).await?;
     let edit = EditPreset {
         has_conditions: !conditions.is_empty(),
@@ -169,6 +179,7 @@ async fn confirm(
     if let Some(stored) = stored.filter(|stored| !is_known && !stored.conditions.is_empty()) {
         warnings.push(format!("this replaces the selector {}", stored.conditions.join(" ")));
     }
+    warnings.extend(secret_warnings(preset));
     let search = Search::new(preset.conditions.clone());
     let preview = preview(registry, &search, |protocol| presets::has_values_for(preset, protocol))
         .await

@@ -12,7 +12,7 @@ use crate::{
         additions, changes, commands,
         login::{Authenticated, dm_device},
         now, plain,
-        presets::PresetRound,
+        presets::{PresetRound, remove_secrets},
         trace::Trace,
         writer::{DeviceReport, Unstored},
     },
@@ -310,7 +310,8 @@ impl Devices {
                 open.trace.add_received(&dm::shown(media_type, body));
                 open.trace.add_sent(&dm::shown(reply.media_type, &reply.body));
                 if reply.is_last {
-                    self.results.report_trace(&open.device, std::mem::take(&mut open.trace)).await;
+                    let trace = std::mem::take(&mut open.trace).without(open.presets.secrets().as_ref());
+                    self.results.report_trace(&open.device, trace).await;
                     self.results.finish_presets(&open.device, &mut open.presets).await;
                     if let Err(unstored) = self.end_dm(scl, &open).await {
                         return unstored.response();
@@ -450,9 +451,12 @@ impl Devices {
     /// Stores the data that the device reported.
     async fn end_dm(&self, scl: &Scl, open: &OpenSession) -> Result<(), Unstored> {
         let Some((state, work)) = &open.work else { return Ok(()) };
-        let parameters = state.objects.iter().map(|object| {
-            let values = work.parameters_of(&object.original);
-            (object.clone(), values)
+        // If the device's secrets are unknown, the next session reads the objects again.
+        let secrets = open.presets.secrets();
+        let parameters = state.objects.iter().filter_map(|object| {
+            let mut values = work.parameters_of(&object.original);
+            remove_secrets(&mut values, &format!("{}/", object.original), secrets.as_ref()?);
+            Some((object.clone(), values))
         });
         let statement = DeviceReport {
             device: open.device.clone(),

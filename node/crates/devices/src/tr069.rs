@@ -148,7 +148,8 @@ impl Devices {
         self.guard.presence().record(&device, Cause::Connected, session_kind, Some(peer.address));
         let new_password = self.logins.login_to_send(&device, peer).await.map(|(user, password)| {
             // The registry may not know the user name that goes with a credential from elsewhere.
-            let user = (!matches!(proof, SessionCredential::Account(_))).then(|| (USER.to_owned(), user));
+            let has_user = matches!(&proof, SessionCredential::Account(login) if !login.is_enrollment());
+            let user = (!has_user).then(|| (USER.to_owned(), user));
             let parameters = user.into_iter().chain([(PASSWORD.to_owned(), password)]).collect();
             Change { number: NEW_PASSWORD, parameters, deleted: None }
         });
@@ -348,11 +349,12 @@ impl Devices {
     async fn end_session(&self, scl: &Scl, mut open: OpenSession) -> Response {
         self.results.finish_presets(&open.device, &mut open.presets).await;
         open.trace.add_sent("");
-        self.results.report_trace(&open.device, mem::take(&mut open.trace)).await;
+        let secrets = open.presets.secrets();
+        self.results.report_trace(&open.device, mem::take(&mut open.trace).without(secrets.as_ref())).await;
         if open.session.is_notifying() {
             self.sessions.record_notifying(&open.device);
         }
-        let report = report::of_session(open, self.takes_datagrams);
+        let report = report::of_session(open, self.takes_datagrams, secrets.as_ref());
         match self.writer.write(scl.clone(), report, self.timeout).await {
             Ok(()) => plain(StatusCode::NO_CONTENT, ""),
             Err(unstored) => unstored.response(),

@@ -4,10 +4,11 @@
 //! (`registration`) and contacts; `poll` serves long polls and `listing` long listings; `readings` merges a container's
 //! readings and `live` streams new ones; `route` finds the route to another SCL; `channel_requests` sends to an SCL
 //! that has to poll; `closures` receives revocations; `definitions` caches the
-//! types that an operator has added.
+//! types that an operator has added; `desired` gives a device its secret values.
 
 pub(crate) mod channel_requests;
 pub mod definitions;
+pub mod desired;
 pub(crate) mod route;
 pub mod subscriber;
 pub(crate) mod text_content;

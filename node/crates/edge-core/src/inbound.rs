@@ -284,7 +284,16 @@ impl ClusterContext {
 
     /// Returns a binding that identifies clients with this identity provider.
     pub fn binding(&self, identity: Arc<dyn Identity>) -> EdgeBinding {
-        let binding = Binding::new(self.config.clone(), identity, self.forwarder.clone());
+        self.binding_with(identity, self.forwarder.clone())
+    }
+
+    /// Like [`ClusterContext::binding`], for users who may act as any entity. They get no secret values of devices.
+    pub fn operator_binding(&self, identity: Arc<dyn Identity>) -> EdgeBinding {
+        self.binding_with(identity, Forwarder { sends_secrets: false, ..self.forwarder.clone() })
+    }
+
+    fn binding_with(&self, identity: Arc<dyn Identity>, forwarder: Forwarder) -> EdgeBinding {
+        let binding = Binding::new(self.config.clone(), identity, forwarder);
         let binding = binding.with_rates(self.forwarder.guard.rates());
         let binding = binding::memory::with_budget(binding, self.forwarder.guard.budget());
         let binding = binding::with_relay_shares(binding, self.relay_shares.clone());

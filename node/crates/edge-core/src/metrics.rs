@@ -3,6 +3,7 @@
 mod history;
 mod listener;
 mod rate_limited_log;
+mod recording;
 mod requests;
 mod strangers;
 

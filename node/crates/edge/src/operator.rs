@@ -86,7 +86,7 @@ impl Inbound for Operator {
     }
 
     fn open(&mut self, edge: &EdgeContext, cluster: &ClusterContext) -> Vec<Box<dyn Outbound>> {
-        let binding = cluster.binding(Arc::new(OpenMode { scl: cluster.scl().clone() }));
+        let binding = cluster.operator_binding(Arc::new(OpenMode { scl: cluster.scl().clone() }));
         let uri = cluster.public_uri.clone();
         let devices =
             DevicesApi::new(cluster.scl().clone(), edge.client.clone(), cluster.forwarder().timeout);

@@ -357,6 +357,7 @@ async fn start_accepting_requests(startup: Startup) {
         contacts: Contacts { client: sender.client(), scl: scl.clone() },
         unreached: Arc::clone(&unreached),
         text_content: config.text_content,
+        sends_secrets: true,
     };
     info!(scl = %scl.id, base = %scl.base, %public_uri, "connected to the cluster");
     if config.mid.listens() && !config.open && scl.authorities.is_empty() {

@@ -35,3 +35,11 @@ impl RequestTap {
         self.0.lock().clone()
     }
 }
+
+/// Replaces the body that a tap has recorded, unless it is empty.
+pub fn replace_tapped_body(tap: &RequestTap, text: &'static str) {
+    let body = &mut tap.0.lock().body;
+    if !body.is_empty() {
+        *body = Bytes::from_static(text.as_bytes());
+    }
+}

@@ -36,6 +36,7 @@ mod parameter_changes;
 mod pending;
 mod poll;
 mod registry;
+mod reported;
 mod response_lists;
 mod revocation;
 mod rights;
@@ -304,10 +305,16 @@ impl RequestRouter {
         let id = id.map(RequestId::from).unwrap_or_default();
         match what {
             Some(submission::What::Request(bytes)) => match convert::request_from_bytes(bytes) {
-                Ok(request) => match actor {
-                    Some(actor) => self.route_audited((request, *actor), claimed.shard, id, deadline, answer),
-                    None => self.route_to_shard(request, claimed.shard, id, deadline, answer),
-                },
+                Ok(request) => {
+                    self.with_masked_reports(request, deadline, answer, move |router, request, answer| {
+                        match actor {
+                            Some(actor) => {
+                                router.route_audited((request, *actor), claimed.shard, id, deadline, answer)
+                            }
+                            None => router.route_to_shard(request, claimed.shard, id, deadline, answer),
+                        }
+                    })
+                }
                 Err(error) => answer(What::Refused(error.to_string())),
             },
             Some(submission::What::Internal(question)) if internal || internal::is_for_edges(&question) => {

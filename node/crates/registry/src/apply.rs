@@ -6,11 +6,12 @@
 mod access;
 mod campaign;
 mod details;
+mod enroll;
 mod preset;
 mod put;
 mod restore;
 
-use crate::{Protocol, audit, device, records, wildcards};
+use crate::{Protocol, audit, device, records, secret_values, wildcards};
 use banyan_model::{
     Body, Path, RequestId, ResponsePrimitive, Scl, StatusCode, Timestamp, TreeView,
     apply::{Journal, Outcome, Transaction, repeated},
@@ -48,12 +49,19 @@ fn is_for_preset(operation: &v1::RegistryOperation) -> bool {
 
 /// Returns true if an operation needs the feature `fleet-operations` for its effect.
 pub fn needs_fleet_operations(operation: &v1::RegistryOperation) -> bool {
-    let has_wildcard =
-        |values: &[v1::DeviceValue]| values.iter().any(|value| wildcards::table(&value.key).is_some());
+    let is_new = |value: &v1::DeviceValue| {
+        wildcards::table(&value.key).is_some() || secret_values::needs_feature(value)
+    };
     match &operation.kind {
-        Some(Kind::Put(put)) => put.keeps_block || !put.removed_logins.is_empty(),
-        Some(Kind::PutPreset(preset)) => has_wildcard(&preset.values),
-        Some(Kind::Set(edit)) => has_wildcard(&edit.set),
+        Some(Kind::Put(put)) => {
+            put.keeps_block
+                || !put.removed_logins.is_empty()
+                || !put.secrets.is_empty()
+                || put.enrollment.is_some()
+        }
+        Some(Kind::Claim(claim)) => claim.kind() == v1::LoginKind::Enrollment,
+        Some(Kind::PutPreset(preset)) => preset.values.iter().any(is_new),
+        Some(Kind::Set(edit)) => edit.set.iter().any(is_new),
         kind => matches!(kind, Some(Kind::EditPreset(_) | Kind::History(_) | Kind::Campaign(_))),
     }
 }

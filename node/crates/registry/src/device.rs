@@ -141,11 +141,17 @@ pub fn logins<'a>(
     name: &'a str,
     logins: Option<&'a v1::DeviceLogins>,
 ) -> impl Iterator<Item = (v1::LoginKind, &'a str)> {
-    let all = logins.into_iter().flat_map(|v1::DeviceLogins { user, certificate, token }| {
-        use v1::LoginKind::{Certificate, Token, User};
-        [(User, user.as_str()), (Certificate, certificate.as_str()), (Token, token.as_str())]
+    let all = logins.into_iter().flat_map(|v1::DeviceLogins { user, certificate, token, enrollment }| {
+        use v1::LoginKind::{Certificate, Enrollment, Token, User};
+        [(User, user), (Certificate, certificate), (Token, token), (Enrollment, enrollment)]
+            .map(|(kind, login)| (kind, login.as_str()))
     });
     all.filter(move |(kind, login)| !login.is_empty() && (*kind, *login) != (v1::LoginKind::User, name))
+}
+
+/// Returns the login name under which a device enrolls with a user that it shares with others.
+pub fn enrollment_login(user: &str, serial: &str) -> String {
+    format!("{user}/{serial}")
 }
 
 /// Checks the name of a new device or preset.

@@ -1,6 +1,7 @@
 //! The JSON documents on the topics `desired` and `reported` of a device that is an application.
 
 use crate::{
+    masking::{MASK, SecretMask},
     presets::{self, VALUES_MAX},
     values::{self, FACTS, VALUE_BYTES_MAX},
 };
@@ -12,23 +13,100 @@ use std::collections::BTreeMap;
 pub const DESIRED: &str = "desired";
 /// The container, and the topic, on which a device reports its values.
 pub const REPORTED: &str = "reported";
+/// The member that lists the keys of the secrets, which a stored document leaves out.
+const SECRETS: &str = "$secrets";
+/// Replaces a reported value that quotes a secret. It is not a mask, so the key's later values are stored again.
+const QUOTED_SECRET: &str = "(withheld: it quotes a secret)";
 /// Magnitude from which different integers can have the same `f64`.
 const EXACT_NUMBERS_END: f64 = 9_007_199_254_740_992.0;
 /// Size of the digest at the end of a value that cannot be stored as it is.
 const DIGEST_BYTES: usize = 18;
 
 /// Returns the document for `desired` and its digest, which is 0 for an empty document. A value that is valid JSON keeps
-/// its type, and any other value is a string.
+/// its type, and any other value is a string. The document only names the secrets, so an edge that does not know them cannot send a
+/// device a wrong value.
 pub fn desired(desired: &[v1::DesiredValues]) -> (String, u64) {
-    let member = |DeviceValue { key, value }: &DeviceValue| {
-        let is_json = serde_json::from_str::<&RawValue>(value).is_ok();
-        let value = if is_json { value.clone() } else { Value::from(value.as_str()).to_string() };
-        format!("{}:{value}", Value::from(key.as_str()))
-    };
-    let members: Vec<String> = desired.iter().flat_map(|source| &source.values).map(member).collect();
+    let (secrets, others): (Vec<_>, Vec<_>) =
+        desired.iter().flat_map(|source| &source.values).partition(|value| value.is_secret);
+    let mut members: Vec<String> = others.iter().map(|one| member(&one.key, &one.value)).collect();
+    if !secrets.is_empty() {
+        let keys: Value = secrets.iter().map(|secret| secret.key.as_str()).collect();
+        members.push(member(SECRETS, &keys.to_string()));
+    }
     let document = format!("{{{}}}", members.join(","));
-    let digest = if members.is_empty() { 0 } else { presets::digest([document.as_str()]) };
+    let masks = secrets.iter().map(|secret| secret.value.as_str());
+    let digest =
+        if members.is_empty() { 0 } else { presets::digest([document.as_str()].into_iter().chain(masks)) };
     (document, digest)
+}
+
+fn member(key: &str, value: &str) -> String {
+    let is_json = serde_json::from_str::<&RawValue>(value).is_ok();
+    let value = if is_json { value.to_owned() } else { Value::from(value).to_string() };
+    format!("{}:{value}", Value::from(key))
+}
+
+/// Returns false for most messages that [`names_secrets`] would, without parsing them.
+pub fn may_name_secrets(document: &[u8]) -> bool {
+    document.ends_with(b"\"]}")
+}
+
+/// Returns true if a document on `desired` leaves out secrets.
+pub fn names_secrets(document: &[u8]) -> bool {
+    split_secrets(document).is_some()
+}
+
+/// Returns the other members of a document on `desired`, and the keys of its secrets.
+fn split_secrets(document: &[u8]) -> Option<(BTreeMap<String, &RawValue>, Vec<String>)> {
+    if !may_name_secrets(document) {
+        return None;
+    }
+    let mut members: BTreeMap<String, &RawValue> = serde_json::from_slice(document).ok()?;
+    let keys = serde_json::from_str(members.remove(SECRETS)?.get()).ok()?;
+    Some((members, keys))
+}
+
+/// Returns a document on `desired` as its device receives it, with the current values of the secrets that it names; `None` if it
+/// names none. A key that is no longer a secret is left out, because a newer document follows.
+pub fn with_secrets(document: &[u8], opened: &v1::OpenedSecrets) -> Option<String> {
+    let (members, keys) = split_secrets(document)?;
+    let secrets = opened.values.iter().filter(|secret| secret.key != SECRETS && keys.contains(&secret.key));
+    let members: Vec<String> = members
+        .iter()
+        .map(|(key, json)| member(key, json.get()))
+        .chain(secrets.map(|secret| member(&secret.key, &secret.value)))
+        .collect();
+    Some(format!("{{{}}}", members.join(",")))
+}
+
+/// Returns a message on `reported` as it may be stored; `None` if it has no secret. A secret that has its desired value becomes the
+/// mask of that value, which brings the device in sync.
+pub fn without_secrets(message: &[u8], opened: &v1::OpenedSecrets) -> Option<Vec<u8>> {
+    if opened.values.is_empty() && opened.masked_keys.is_empty() {
+        return None;
+    }
+    let mask = SecretMask::from(opened);
+    let Ok(members) = serde_json::from_slice::<BTreeMap<String, &RawValue>>(message) else {
+        let text = String::from_utf8_lossy(message);
+        let masked = mask.apply(&text);
+        return (masked != text).then(|| masked.into_bytes());
+    };
+    let replacement = |key: &String, json: &str| match opened.values.iter().find(|secret| secret.key == *key)
+    {
+        _ if json == "null" => None,
+        Some(secret) if text(json) == text(&secret.value) => Some(secret.mask.as_str()),
+        Some(_) => Some(MASK),
+        None if opened.masked_keys.contains(key) => Some(MASK),
+        None => mask.is_in(&text(json)).then_some(QUOTED_SECRET),
+    };
+    let mut has_secret = false;
+    let mut masked = Vec::new();
+    for (key, json) in &members {
+        let replacement = replacement(key, json.get());
+        has_secret |= replacement.is_some();
+        masked.push(member(key, replacement.unwrap_or(json.get())));
+    }
+    has_secret.then(|| format!("{{{}}}", masked.join(",")).into_bytes())
 }
 
 /// Adds a document from `reported` to a record, and returns the facts in it. A member that is null removes its key. If there are

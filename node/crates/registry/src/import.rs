@@ -38,6 +38,8 @@ pub struct Options {
     pub encoding: Option<&'static Encoding>,
     /// The scheme of the password hashes that do not name their own.
     pub hash: Option<Scheme>,
+    /// True if the user and the password are the vendor's common login, with which TR-069 devices enroll.
+    pub enrolls: bool,
 }
 
 /// Parses the value of [`Options::encoding`].
@@ -75,6 +77,10 @@ pub struct NewDevice {
     pub logins: v1::DeviceLogins,
     /// The password and the key.
     pub secret: Option<v1::DeviceSecret>,
+    /// The common password with which the device enrolls, instead of `secret`.
+    pub enrollment: Option<v1::DeviceSecret>,
+    /// The secrets that templates use.
+    pub secret_values: Vec<DeviceValue>,
     /// The labels.
     pub labels: Vec<DeviceValue>,
     /// The facts that are known before the device reports them.
@@ -105,8 +111,10 @@ pub struct Summary {
     pub added: u64,
     /// Number of devices with new labels or credentials.
     pub changed: u64,
-    /// Number of devices that were already as in the file.
+    /// Number of devices that the import has not changed.
     pub unchanged: u64,
+    /// Number of devices, changed or not, that keep other facts than those in the file.
+    pub ignored_facts: u64,
     /// The lines that were not imported, in order.
     pub rejected: Vec<RejectedLine>,
     /// The new devices whose application or scl already existed. They have taken over its data.
@@ -119,9 +127,12 @@ impl Summary {
     /// Returns the outcome as `banyan ctl` and the HTTP API show it.
     pub fn to_json(&self) -> serde_json::Value {
         let line = |RejectedLine { line, name, reason }: &RejectedLine| json!({ "line": line, "name": name, "reason": reason });
-        let Summary { added, changed, unchanged, existing, notes, .. } = self;
+        let Summary { added, changed, unchanged, ignored_facts, existing, notes, .. } = self;
         let rejected: Vec<_> = self.rejected.iter().map(line).collect();
-        json!({ "added": added, "changed": changed, "unchanged": unchanged, "rejected": rejected, "existing": existing, "notes": notes })
+        json!({
+            "added": added, "changed": changed, "unchanged": unchanged, "ignored_facts": ignored_facts, "rejected": rejected,
+            "existing": existing, "notes": notes,
+        })
     }
 }
 
@@ -133,7 +144,10 @@ impl NewDevice {
 
     /// Returns true if the device has nothing to authenticate with.
     pub fn lacks_credentials(&self) -> bool {
-        self.secret.is_none() && self.logins.certificate.is_empty() && self.logins.token.is_empty()
+        self.secret.is_none()
+            && self.enrollment.is_none()
+            && self.logins.certificate.is_empty()
+            && self.logins.token.is_empty()
     }
 
     /// Returns true if the device's secret is the hash of a password.
@@ -150,6 +164,8 @@ impl NewDevice {
             labels: self.labels.clone(),
             facts: self.facts.clone(),
             mode: mode.into(),
+            secrets: self.secret_values.clone(),
+            enrollment: self.enrollment.clone().map(secrets::plain),
             created_scl: false,
             keeps_block: self.keeps_block,
             removed_logins: self.removed_logins.iter().map(|kind| (*kind).into()).collect(),
@@ -180,6 +196,9 @@ impl NewDevice {
                 "DTLS needs the key itself, so a password hash cannot be used with this protocol".to_owned()
             );
         }
+        if options.enrolls {
+            self.enroll()?;
+        }
         for label in &options.labels {
             let label = values::label(label.clone())?;
             if values::get(&self.labels, &label.key).is_none() {
@@ -187,6 +206,22 @@ impl NewDevice {
             }
         }
         Ok(())
+    }
+
+    /// Turns the user and the password into the common login, which is valid only with the device's serial number.
+    fn enroll(&mut self) -> Result<(), String> {
+        if self.protocol != Some(Protocol::Tr069)
+            || self.logins.user.is_empty()
+            || self.secret.is_none()
+            || self.has_hash()
+        {
+            return Err("--enroll needs the protocol tr069, and the common login in the columns `user` and `password`".to_owned());
+        }
+        let serial = values::get(&self.facts, "serial")
+            .ok_or("--enroll needs the serial number in the column `serial`")?;
+        self.logins.enrollment = device::enrollment_login(&std::mem::take(&mut self.logins.user), serial);
+        self.enrollment = self.secret.take();
+        device::check_login("user with the serial number", &self.logins.enrollment)
     }
 }
 
@@ -242,10 +277,18 @@ pub fn read(bytes: &[u8], options: &Options, scl: &Scl) -> Result<DeviceFile, St
     if encoded.evidence.is_guess() {
         // The encoding is a guess, and a wrong one would lock the device out.
         let is_ascii = |device: &NewDevice| {
-            let password = device.secret.as_ref().map_or("", |secret| &secret.password);
-            [&device.name, &device.logins.user, &device.logins.certificate, password]
-                .iter()
-                .all(|text| text.is_ascii())
+            let password =
+                device.secret.as_ref().or(device.enrollment.as_ref()).map_or("", |secret| &secret.password);
+            [
+                &device.name,
+                &device.logins.user,
+                &device.logins.certificate,
+                &device.logins.enrollment,
+                password,
+            ]
+            .into_iter()
+            .chain(device.secret_values.iter().map(|secret| secret.value.as_str()))
+            .all(|text| text.is_ascii())
         };
         file.reject(|device| {
             (!is_ascii(device)).then(|| format!("a name or secret is not ASCII; {ENCODING_REMEDY}"))
@@ -329,7 +372,11 @@ impl DeviceFile {
             for login in device::logins(&device.name, Some(&device.logins)) {
                 let first = *logins.entry(login).or_insert(index);
                 if first != index {
-                    conflict(first, index, "user, certificate or token");
+                    let what = match login.0 {
+                        v1::LoginKind::Enrollment => "serial number",
+                        _ => "user, certificate or token",
+                    };
+                    conflict(first, index, what);
                 }
             }
         }

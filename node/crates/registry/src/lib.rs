@@ -7,6 +7,7 @@
 //! - [`presets`]: the desired values of a device, with their templates and [`wildcards`]; [`documents`] has their form for MQTT,
 //!   and [`profile`] the settings for LwM2M
 //! - [`campaign`]: which devices get the command of a campaign, and their results
+//! - [`secret_values`]: desired values that are stored encrypted; [`masking`] keeps them out of reports, faults and traces
 //! - [`history`]: a device's connections, rejections and command results
 //! - [`records`]: the stored tables; [`apply`] changes them, and [`search`] and [`audit`] read them
 //! - [`import`]: device files
@@ -23,11 +24,13 @@ pub mod device;
 pub mod documents;
 pub mod history;
 pub mod import;
+pub mod masking;
 pub mod password_hash;
 pub mod presets;
 pub mod profile;
 pub mod records;
 pub mod search;
+pub mod secret_values;
 pub mod secrets;
 mod selector;
 pub mod show;

@@ -5,10 +5,9 @@
 use crate::{
     Protocol, Selector, device, documents,
     profile::{self, Profile},
-    template, values, wildcards,
+    secret_values, values, wildcards,
 };
 use banyan_proto::v1::{self, DeviceValue, PresetState};
-use prost::Message;
 use std::collections::BTreeSet;
 use xxhash_rust::xxh3::Xxh3;
 
@@ -44,7 +43,12 @@ impl Presets {
         self.version
     }
 
-    /// Returns the desired values of a device by their source, in ascending order of precedence.
+    /// Returns the stored values of a preset.
+    pub(crate) fn values_of(&self, name: &str) -> Option<&[DeviceValue]> {
+        self.presets.iter().find(|(preset, _)| preset.name == name).map(|(preset, _)| &preset.values[..])
+    }
+
+    /// Returns the desired values of a device by their source, in ascending order of precedence. Secrets are masked.
     pub fn desired(&self, record: &v1::DeviceRecord) -> Vec<v1::DesiredValues> {
         let protocol = Protocol::stored(&record.protocol);
         let selected = self.presets.iter().filter(|(preset, selector)| {
@@ -106,7 +110,7 @@ fn of_source(
     taken: &TakenNames<'_>,
 ) -> v1::DesiredValues {
     let mut desired = v1::DesiredValues { preset: preset.to_owned(), ..v1::DesiredValues::default() };
-    let expand = |one: &&DeviceValue| Ok(values::value(&one.key, template::expand(&one.value, record)?));
+    let expand = |one: &&DeviceValue| secret_values::masked(one, record);
     match templates.iter().map(expand).collect::<Result<Vec<_>, String>>() {
         Err(why) => (desired.state, desired.fault) = (PresetState::Rejected.into(), why),
         Ok(values) if values.is_empty() => desired.set_state(PresetState::Overridden),
@@ -155,7 +159,7 @@ pub fn outdated(record: &v1::DeviceRecord, desired: &[v1::DesiredValues]) -> Vec
 pub fn due(desired: &v1::DesiredValues, now_ms: i64, checks_drift: bool) -> Vec<(String, String)> {
     let is_due = |value: &&DeviceValue| match desired.state() {
         PresetState::Pending => true,
-        PresetState::InSync => checks_drift && !values::is_secret(&value.key),
+        PresetState::InSync => checks_drift && !value.is_secret && !values::is_secret(&value.key),
         PresetState::Rejected => now_ms.saturating_sub(desired.at_ms) >= RETRY_AFTER_MS,
         PresetState::Overridden => false,
     };
@@ -202,15 +206,18 @@ pub fn has_values_for(preset: &v1::Preset, protocol: Protocol) -> bool {
     preset.values.iter().any(|value| fits(&value.key, protocol))
 }
 
+/// Returns true for a character that no desired value may have.
+pub(crate) fn is_forbidden(character: char) -> bool {
+    character.is_control() && !matches!(character, '\n' | '\t')
+}
+
 /// Checks desired values, which are for devices of this protocol if it is known.
 pub(crate) fn check_values(values: &[DeviceValue], protocol: Option<Protocol>) -> Result<(), String> {
-    if values.len() > VALUES_MAX || values.iter().map(Message::encoded_len).sum::<usize>() > VALUES_BYTES_MAX
-    {
+    if values.len() > VALUES_MAX || values.iter().map(secret_values::size).sum::<usize>() > VALUES_BYTES_MAX {
         return Err(format!("at most {VALUES_MAX} values and {} KiB are allowed", VALUES_BYTES_MAX >> 10));
     }
-    for (at, DeviceValue { key, value }) in values.iter().enumerate() {
-        let is_control = |character: char| character.is_control() && !matches!(character, '\n' | '\t');
-        if key.is_empty() || key.contains(char::is_control) || value.contains(is_control) {
+    for (at, DeviceValue { key, value, is_secret, .. }) in values.iter().enumerate() {
+        if key.is_empty() || key.contains(char::is_control) || value.contains(is_forbidden) {
             return Err(format!(
                 "{key:?}: the name is empty, or the name or the value has a control character"
             ));
@@ -227,7 +234,7 @@ pub(crate) fn check_values(values: &[DeviceValue], protocol: Option<Protocol>) -
         let is_complete = match protocol_of(key) {
             // The edge checks a value with placeholders, once they are replaced.
             Protocol::Lwm2m if key.starts_with(profile::PREFIX) => {
-                value.contains('{') || Profile::default().set(key, value).map(|()| true)?
+                *is_secret || value.contains('{') || Profile::default().set(key, value).map(|()| true)?
             }
             Protocol::Lwm2m => is_resource(),
             Protocol::Tr069 => !key.ends_with('.'),

@@ -1,7 +1,7 @@
 //! The profile of an LwM2M device: desired values named `lwm2m.*`, which configure the server instead of the device
 //! (docs/lwm2m.md).
 
-use crate::times::duration_ms;
+use crate::{masking::SecretMask, times::duration_ms};
 use std::{ops::RangeInclusive, time::Duration};
 
 /// The start of the name of every setting.
@@ -37,6 +37,8 @@ pub struct Profile {
     pub names_readings: bool,
     /// What bootstrap writes.
     pub bootstrap: BootstrapProfile,
+    /// The resources whose values must not be stored or shown.
+    pub secrets: SecretMask,
 }
 
 /// The values that bootstrap writes.

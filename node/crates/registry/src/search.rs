@@ -198,9 +198,13 @@ impl<'a> Subject<'a> {
     /// Returns the device as a response shows it.
     pub fn view(&self) -> v1::DeviceView {
         let mut record = self.record.clone();
-        for secret in [&mut record.current, &mut record.next, &mut record.factory].into_iter().flatten() {
+        for secret in [&mut record.current, &mut record.next, &mut record.factory, &mut record.enrollment]
+            .into_iter()
+            .flatten()
+        {
             *secret = v1::SealedSecret::default();
         }
+        record.overrides.iter_mut().chain(&mut record.secrets).for_each(|value| value.sealed = None);
         record.imported.clear();
         let desired = self.presets.desired(self.record);
         v1::DeviceView {

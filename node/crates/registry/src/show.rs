@@ -65,9 +65,11 @@ pub fn details(view: &v1::DeviceView, scl: &Scl, now_ms: i64) -> Value {
         "user": if logins.user.is_empty() { &record.name } else { &logins.user },
         "has_secret": record.current.is_some() || record.next.is_some(),
         "has_unused_secret": record.next.is_some(),
+        "is_enrolling": record.enrollment.is_some(),
         "has_token": !logins.token.is_empty(),
         "certificate": Some(&logins.certificate).filter(|name| !name.is_empty()),
     });
+    details["secrets"] = record.secrets.iter().map(|secret| secret.key.as_str()).collect();
     details["desired"] = view.desired.iter().map(desired).collect();
     details["history"] = view.history.iter().map(|one| event(one, &record.name)).collect();
     let problems = history::problems(&view.history, view.contact_ms, now_ms);

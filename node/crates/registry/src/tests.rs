@@ -3,6 +3,7 @@
 mod campaigns;
 mod corrections;
 mod in_sync;
+mod secret_values;
 
 use crate::{
     Protocol, Selector,

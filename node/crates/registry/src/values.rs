@@ -1,5 +1,6 @@
 //! Labels, facts and desired values: lists that are sorted by key.
 
+use crate::{masking::MASK, secret_values};
 use banyan_proto::v1::{DeviceRecord, DeviceValue};
 
 /// The properties that a device reports about itself.
@@ -14,7 +15,7 @@ pub(crate) const VALUE_BYTES_MAX: usize = 256;
 
 /// Creates a value.
 pub fn value(key: impl Into<String>, value: impl Into<String>) -> DeviceValue {
-    DeviceValue { key: key.into(), value: value.into() }
+    DeviceValue { key: key.into(), value: value.into(), is_secret: false, sealed: None }
 }
 
 /// Returns the value of a key.
@@ -45,7 +46,10 @@ pub fn parse(text: &str) -> Result<DeviceValue, String> {
 ///
 /// # Errors
 /// The reason why the label cannot be stored.
-pub fn label(DeviceValue { key, value: text }: DeviceValue) -> Result<DeviceValue, String> {
+pub fn label(DeviceValue { key, value: text, is_secret, .. }: DeviceValue) -> Result<DeviceValue, String> {
+    if is_secret {
+        return Err(format!("label {key}: a label cannot be a secret; set the value secret:{key} instead"));
+    }
     let key = key.to_lowercase();
     check_label_key(&key)?;
     if text.is_empty() || text.len() > VALUE_BYTES_MAX || text.contains(char::is_control) {
@@ -116,7 +120,9 @@ pub fn is_secret(key: &str) -> bool {
 
 /// Returns a desired or reported value as it may be shown.
 pub fn shown(value: &DeviceValue) -> &str {
-    if is_secret(&value.key) { "***" } else { &value.value }
+    let is_hidden =
+        is_secret(&value.key) || secret_values::is_explicit(value) || secret_values::is_mask(&value.value);
+    if is_hidden { MASK } else { &value.value }
 }
 
 /// Returns values as `KEY=VALUE` words, without secrets.

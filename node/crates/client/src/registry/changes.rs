@@ -4,7 +4,7 @@ use super::{Registry, RegistryError, unexpected};
 use crate::RequestError;
 use banyan_model::{Entity, Method, Path, RequestPrimitive, ResponsePrimitive, StatusCode};
 use banyan_proto::v1::{self, RegistryStatus, registry_operation::Kind};
-use banyan_registry::{Protocol, device, presets, secrets, values};
+use banyan_registry::{Protocol, device, presets, secret_values, secrets, values};
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -104,6 +104,10 @@ impl Registry {
     /// # Errors
     /// [`RegistryError`].
     pub async fn label(&self, name: &str, edit: v1::EditValues) -> Result<v1::RegistryResult, RegistryError> {
+        // A leader of release 0.4.0 would store a secret as an ordinary label.
+        if let Some(secret) = edit.set.iter().find(|label| label.is_secret) {
+            values::label(secret.clone()).map_err(RegistryError::Rejected)?;
+        }
         self.change("label", name, describe(&edit), Kind::Label(edit)).await
     }
 
@@ -165,8 +169,12 @@ impl Registry {
         template: &v1::RegistryBatch,
     ) -> Result<v1::RegistryResult, RegistryError> {
         self.check_in_use()?;
-        let operation = v1::RegistryOperation { name: name.to_owned(), kind: Some(kind) };
+        let mut operation = v1::RegistryOperation { name: name.to_owned(), kind: Some(kind) };
         self.check_supported(&operation)?;
+        if let Some((_, values)) = secret_values::values_of(&mut operation) {
+            let mut secrets = values.iter().filter(|value| secret_values::is_explicit(value));
+            secrets.try_for_each(secret_values::check).map_err(RegistryError::Rejected)?;
+        }
         let result = self.write(vec![operation], template).await?.pop().ok_or_else(unexpected)?;
         match result.status() {
             RegistryStatus::NotFound => Err(RegistryError::NotFound(format!("{what} {name}"))),

@@ -25,6 +25,8 @@ const CHUNK: usize = 8_192;
 const LOOKUPS_MAX: usize = 128;
 /// Maximum number of names in a note.
 const NAMES_SHOWN: usize = 20;
+/// Maximum number of devices whose facts a note shows.
+const EXAMPLES_SHOWN: usize = 5;
 /// Time within which a device whose login name is claimed gets its record.
 const CLAIM_MS: i64 = 60_000;
 
@@ -51,7 +53,12 @@ impl Registry {
                 feature.name()
             )));
         }
+        let is_newer = |device: &&NewDevice| !device.secret_values.is_empty() || device.enrollment.is_some();
+        if let Some(device) = devices.iter().find(is_newer) {
+            self.check_supported(&device.operation(mode))?;
+        }
         let mut summary = Summary::default();
+        let mut kept_facts = Vec::new();
         (summary.rejected, summary.notes) = (rejected, notes);
         let (mut blocked, mut without_credentials) = (0, 0);
         let mut unchecked = 0;
@@ -64,6 +71,11 @@ impl Registry {
                 blocked += u64::from(result.is_blocked);
                 without_credentials +=
                     u64::from(result.status() == RegistryStatus::Created && device.lacks_credentials());
+                if result.status() != RegistryStatus::Rejected && !result.reason.is_empty() {
+                    summary.ignored_facts += 1;
+                    let is_shown = kept_facts.len() < EXAMPLES_SHOWN;
+                    kept_facts.extend(is_shown.then(|| format!("{} keeps {}", device.name, result.reason)));
+                }
                 match result.status() {
                     RegistryStatus::Created => summary.added += 1,
                     RegistryStatus::Changed => summary.changed += 1,
@@ -82,6 +94,18 @@ impl Registry {
             ),
         ] {
             summary.notes.extend((count > 0).then(|| format!("{note}: {count}")));
+        }
+        if summary.ignored_facts > 0 {
+            let why = if self.uses(LaterFeature::FleetOperations) {
+                "they may have reported their own"
+            } else {
+                "the cluster does not use the feature fleet-operations yet"
+            };
+            summary.notes.push(format!(
+                "devices whose facts in the file are ignored, because {why}: {} ({})",
+                summary.ignored_facts,
+                kept_facts.join(", ")
+            ));
         }
         if !summary.existing.is_empty() {
             let count = summary.existing.len();
@@ -203,6 +227,7 @@ impl Registry {
             LoginKind::User => "user belongs to",
             LoginKind::Certificate => "certificate belongs to",
             LoginKind::Token => "token belongs to",
+            LoginKind::Enrollment => "serial number belongs to",
         };
         let record = self.stored(&holder).await?.and_then(|view| view.record).unwrap_or_default();
         if device::logins(&holder, record.logins.as_ref()).any(|own| own == (kind, login)) {

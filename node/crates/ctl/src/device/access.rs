@@ -5,11 +5,13 @@ use crate::{
     CtlError, NodeArguments,
     edges::connected,
     output::Output,
+    preset::SecretValues,
     registry::{self, Edit, failed},
 };
 use banyan_client::{edges::combine, registry::RegistryError};
+use banyan_program::output::note;
 use banyan_proto::v1::EditValues;
-use banyan_registry::{Protocol, apply::is_change};
+use banyan_registry::{Protocol, apply::is_change, secret_values};
 use clap::Args;
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -29,9 +31,11 @@ pub(crate) struct Named {
 pub(crate) struct Edits {
     /// Name of the device
     device: String,
-    /// KEY=VALUE sets a key, and KEY- removes it
-    #[arg(required = true, value_name = "KEY=VALUE", value_parser = registry::edit)]
+    /// KEY=VALUE sets a key, and KEY- removes it. The key secret:NAME is a secret that presets use as {secret:NAME}
+    #[arg(required_unless_present_any = ["secret", "secret_file"], value_name = "KEY=VALUE", value_parser = registry::edit)]
     edits: Vec<Edit>,
+    #[command(flatten)]
+    secrets: SecretValues,
     #[command(flatten)]
     node: NodeArguments,
 }
@@ -135,9 +139,17 @@ pub(super) async fn label(
     print_edit(device, is_change(&result), output)
 }
 
-pub(super) async fn set(Edits { device, edits, node }: Edits, output: Output) -> Result<(), CtlError> {
+pub(super) async fn set(
+    Edits { device, edits, secrets, node }: Edits,
+    output: Output,
+) -> Result<(), CtlError> {
+    let mut edits = registry::edits(edits);
+    edits.set.extend(secrets.read()?);
+    secret_values::unencrypted(&edits.set)
+        .iter()
+        .for_each(|warning| note(format_args!("warning: {warning}")));
     let (_, registry) = registry::open(&node).await?;
-    let result = registry.set(&device, registry::edits(edits)).await.map_err(failed)?;
+    let result = registry.set(&device, edits).await.map_err(failed)?;
     print_edit(&device, is_change(&result), output)
 }
 

@@ -39,7 +39,7 @@ pub(crate) struct Import {
     /// A label for all devices; can be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = values::parse)]
     label: Vec<DeviceValue>,
-    /// The meaning of a column, such as 'Serial Number=name' or 'PSK=key_hex'; can be repeated
+    /// The meaning of a column, such as 'Serial Number=name', 'PSK=key_hex' or 'PPPoE Password=secret:pppoe'; can be repeated
     #[arg(long, value_name = "HEADING=FIELD", value_parser = values::parse)]
     column: Vec<DeviceValue>,
     /// Text encoding, if it is not UTF-8, UTF-16 or Western European: windows-1251, shift_jis
@@ -48,6 +48,10 @@ pub(crate) struct Import {
     /// How EMQX has hashed the passwords, unless with bcrypt: sha256:suffix, sha512:prefix, md5, pbkdf2:sha256:4096
     #[arg(long, value_name = "SCHEME")]
     hash: Option<Scheme>,
+    /// The user and the password are the vendor's common login. A TR-069 device can use it with its serial number until it has
+    /// received and used its own password
+    #[arg(long)]
+    enroll: bool,
     /// Replace the credentials of devices that already have others
     #[arg(long)]
     rotate: bool,
@@ -62,7 +66,8 @@ pub(crate) struct Import {
 }
 
 pub(super) async fn import(import: Import, output: Output) -> Result<(), CtlError> {
-    let Import { file: path, protocol, label, column, encoding, hash, rotate, out, dry_run, node } = import;
+    let Import { file: path, protocol, label, column, encoding, hash, enroll, rotate, out, dry_run, node } =
+        import;
     let mut bytes = Zeroizing::new(Vec::new());
     let read = if path == Path::new("-") {
         io::stdin().read_to_end(&mut bytes)
@@ -76,6 +81,7 @@ pub(super) async fn import(import: Import, output: Output) -> Result<(), CtlErro
     (options.protocol, options.labels, options.columns) = (protocol, label, column);
     options.encoding = encoding;
     options.hash = hash;
+    options.enrolls = enroll;
     let mut file = import::read(&bytes, &options, &tree.scl).map_err(|why| unusable(&path, &why))?;
     drop(bytes);
     if let Some(out) = &out {
@@ -105,15 +111,20 @@ fn unusable(file: &Path, why: &str) -> CtlError {
     CtlError::NotPlaced(format!("{}: {why}", file.display()))
 }
 
-fn shown(Summary { added, changed, unchanged, rejected, .. }: &Summary, is_dry_run: bool) -> String {
+fn shown(
+    Summary { added, changed, unchanged, ignored_facts, rejected, .. }: &Summary,
+    is_dry_run: bool,
+) -> String {
     let line = |RejectedLine { line, name, reason, .. }: &RejectedLine| {
         let name = if name.is_empty() { String::new() } else { format!(" ({})", values::printable(name)) };
         format!("line {line}{name}: {reason}\n")
     };
     let lines: String = rejected.iter().map(line).collect();
     let prefix = if is_dry_run { "dry run: " } else { "" };
+    let ignored =
+        if *ignored_facts > 0 { format!("; {ignored_facts} with ignored facts") } else { String::new() };
     format!(
-        "{lines}{prefix}{added} added, {changed} changed, {unchanged} unchanged, {} rejected\n",
+        "{lines}{prefix}{added} added, {changed} changed, {unchanged} unchanged, {} rejected{ignored}\n",
         rejected.len()
     )
 }

@@ -11,6 +11,9 @@ pub(super) fn rows(view: &DeviceView, with_facts: bool) -> Vec<Vec<String>> {
     let logins = record.logins.clone().unwrap_or_default();
     let secret = match (record.current.is_some(), record.next.is_some()) {
         (true, true) => "yes, and a new one that the device has not used yet",
+        (false, true) if record.enrollment.is_some() => {
+            "the common login, until the device has used its own password"
+        }
         (false, true) => "one that the device has not used yet",
         (true, false) => "yes",
         (false, false) => "none in the registry",
@@ -37,7 +40,9 @@ pub(super) fn rows(view: &DeviceView, with_facts: bool) -> Vec<Vec<String>> {
         let state = format!("{} {}", campaign::state_name(result.state()), result.fault);
         vec![format!("campaign {}", result.campaign), state.trim_end().to_owned()]
     });
-    own.chain(facts).chain(labels).chain(campaigns).collect()
+    let secrets =
+        record.secrets.iter().map(|secret| vec![secret.key.clone(), values::shown(secret).to_owned()]);
+    own.chain(facts).chain(labels).chain(secrets).chain(campaigns).collect()
 }
 
 /// Returns the table of the desired values with their sources; empty if there are none.

@@ -4,6 +4,7 @@ use super::root_keys;
 use crate::{
     CtlError, NodeArguments, keys,
     output::Output,
+    preset::read_secret_file,
     registry::{self, failed},
 };
 use banyan_client::registry::Registry;
@@ -13,7 +14,6 @@ use clap::Args;
 use serde_json::{Value, json};
 use std::{
     fs::{self, File},
-    io::{self, Read},
     path::{Path, PathBuf},
 };
 use zeroize::Zeroizing;
@@ -155,14 +155,7 @@ impl SecretArguments {
     ) -> Result<DeviceSecret, CtlError> {
         registry.check_in_use().map_err(failed)?;
         let Some(file) = &self.secret_file else { return secrets::generate().map_err(|_| CtlError::Random) };
-        let mut text = Zeroizing::new(String::new());
-        let read = if file == Path::new("-") {
-            io::stdin().read_to_string(&mut text)
-        } else {
-            File::open(file).and_then(|mut open| open.read_to_string(&mut text))
-        };
-        read.map_err(|source| CtlError::File { file: file.clone(), source })?;
-        let text = text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
+        let text = read_secret_file(file)?;
         let protocol = match protocol {
             Some(protocol) => Some(protocol),
             None => registry
@@ -174,7 +167,7 @@ impl SecretArguments {
         let secret = if protocol.is_some_and(Protocol::uses_key) {
             secrets::parse("", text.trim())
         } else {
-            secrets::parse(text, "")
+            secrets::parse(&text, "")
         };
         let secret = secret.and_then(|secret| secret.ok_or_else(|| "the file is empty".to_owned()));
         secret.map_err(|why| CtlError::NotPlaced(format!("{}: {why}", file.display())))

@@ -21,6 +21,7 @@ use banyan_model::{Path, Scl, security::KeyRef};
 use banyan_net::{Peer, tls::certificate};
 use banyan_program::clock;
 use banyan_proto::v1::LoginKind;
+use banyan_registry::device::enrollment_login;
 use http::{HeaderValue, StatusCode, header, request::Parts};
 use parking_lot::Mutex;
 use std::{collections::HashMap, net::SocketAddr, sync::Arc};
@@ -170,7 +171,7 @@ impl Logins {
         peer: &Peer,
     ) -> Result<Authenticated, Box<Response>> {
         let strangers = &self.metrics.strangers;
-        let result = match self.authenticate(scl, head, peer, is_reset(inform)).await {
+        let result = match self.authenticate(scl, head, peer, Some(inform)).await {
             Err(AuthFailure::Unknown) if self.open => self.device_of_inform(inform, peer),
             result => result,
         };
@@ -305,7 +306,7 @@ impl Logins {
         head: &Parts,
         peer: &Peer,
     ) -> Result<Option<Path>, Box<Response>> {
-        match self.authenticate(scl, head, peer, false).await {
+        match self.authenticate(scl, head, peer, None).await {
             Ok(Authenticated { device, proof: SessionCredential::Account(_), .. }) => Ok(Some(device)),
             Ok(Authenticated { device, .. }) if self.is_removed(&device).await? => {
                 Err(self.challenge(false).into())
@@ -336,15 +337,16 @@ impl Logins {
         }
     }
 
-    /// Authenticates a request by its client certificate or its Authorization header. `is_reset` also accepts the
-    /// device's factory password.
+    /// Authenticates a request by its client certificate or its Authorization header. With an Inform, it may also
+    /// accept the device's factory password, or its vendor's common login.
     async fn authenticate(
         &self,
         scl: &Scl,
         head: &Parts,
         peer: &Peer,
-        is_reset: bool,
+        inform: Option<&Inform>,
     ) -> Result<Authenticated, AuthFailure> {
+        let is_reset = inform.is_some_and(is_reset);
         let header = head.headers.get(header::AUTHORIZATION).and_then(|header| header.to_str().ok());
         let login = header.and_then(Login::read);
         if self.open {
@@ -388,6 +390,12 @@ impl Logins {
             Login::Digest(_) => self.devices.by_proof(login.user(), is_reset, proves).await,
         };
         let verdict = verdict.map_err(cluster_unavailable)?;
+        if let (Verdict::Unknown | Verdict::Wrong, Some(inform)) = (&verdict, inform)
+            && let Some(authenticated) =
+                self.enroll(login.user(), &inform.device.serial_number, proves, peer).await?
+        {
+            return Ok(authenticated);
+        }
         let is_blocked = matches!(verdict, Verdict::Blocked);
         let mut why = match verdict {
             Verdict::Accepted(login) if is_device(&login.account.path) => {
@@ -416,6 +424,41 @@ impl Logins {
         warn!(user = login.user(), source = %peer.address, why, "device authentication failed");
         self.record_failure(login.user(), why, peer.address);
         Err(AuthFailure::Refused(user(), why))
+    }
+
+    /// Authenticates a device by its vendor's common login. Returns `None` if no device has this user and serial number.
+    async fn enroll(
+        &self,
+        user: &str,
+        serial: &str,
+        proves: impl Fn(&str) -> bool,
+        peer: &Peer,
+    ) -> Result<Option<Authenticated>, AuthFailure> {
+        let serial = serial.trim();
+        let why = match self.devices.by_enrollment(user, serial, proves).await.map_err(cluster_unavailable)? {
+            Verdict::Accepted(login) if peer.secure || self.plaintext => {
+                return Ok(Some(Authenticated::by_account(login)));
+            }
+            // The common login would otherwise stay valid forever.
+            Verdict::Accepted(_) => {
+                "enrollment sends the device its password, which requires HTTPS or plaintext_credentials"
+            }
+            Verdict::Blocked => REMOVED,
+            Verdict::Wrong => {
+                "the common login is wrong or already replaced; after a factory reset, import the device with --enroll --rotate"
+            }
+            _ => return Ok(None),
+        };
+        self.metrics.sessions.refused.inc();
+        warn!(user, source = %peer.address, why, "device authentication failed");
+        let login = enrollment_login(user, serial);
+        self.guard.record_failed_login(
+            (LoginKind::Enrollment, &login),
+            Cause::LoginRejected,
+            why,
+            peer.address,
+        );
+        Err(AuthFailure::Refused(user.to_owned(), why))
     }
 
     /// Adds a failed login to the history of the device that has this user.

@@ -16,7 +16,9 @@ use banyan_model::{Path, query::OpenCommand};
 use banyan_program::clock;
 use banyan_proto::v1::{self, PresetState, SessionKind, registry_operation::Kind};
 use banyan_registry::{
-    Protocol, device, presets, values,
+    Protocol, device,
+    masking::SecretMask,
+    presets, values,
     wildcards::{self, Instances},
 };
 use std::collections::BTreeSet;
@@ -32,6 +34,8 @@ pub(crate) struct PresetRound {
     checks_drift: bool,
     /// `None` until the session has reported the device's facts.
     desired: Option<Vec<v1::DesiredValues>>,
+    /// True if the cluster did not respond, so that `desired` is empty.
+    is_skipped: bool,
     /// The changes that wait for the instances of a table.
     pub(crate) unexpanded: Vec<Change>,
     results: Vec<v1::AppliedPreset>,
@@ -46,6 +50,7 @@ impl PresetRound {
             protocol,
             checks_drift,
             desired: None,
+            is_skipped: false,
             unexpanded: Vec::new(),
             results: Vec::new(),
             session: SessionKind::Ordinary,
@@ -60,6 +65,11 @@ impl PresetRound {
     /// Returns all desired values, including those that the device has accepted before.
     pub(crate) fn values(&self) -> impl Iterator<Item = &v1::DeviceValue> {
         self.desired.iter().flatten().flat_map(|source| &source.values)
+    }
+
+    /// Returns the secrets among the desired values; `None` if the session has not learned them.
+    pub(crate) fn secrets(&self) -> Option<SecretMask> {
+        (self.has_started() && !self.is_skipped).then(|| SecretMask::of(self.values()))
     }
 
     /// Removes and returns the unexpanded changes, with a parameter for each instance that a wildcard stands for.
@@ -99,6 +109,8 @@ impl PresetRound {
                 return true;
             };
             let fault = result.as_ref().err().map(|fault| format!("{} {}", fault.code, fault.text));
+            // The leader masks only the current secrets, which may have changed during the session.
+            let fault = fault.map(|fault| SecretMask::of(source.values.iter()).apply(&fault));
             if fault.is_some() || source.state() != PresetState::InSync {
                 let (preset, digest) = (source.preset.clone(), source.digest);
                 self.results.push(v1::AppliedPreset {
@@ -112,6 +124,13 @@ impl PresetRound {
         });
         outcomes
     }
+}
+
+/// Removes the parameters of an object that hold or quote a secret. A mask would reach the device if an application wrote it back.
+pub(crate) fn remove_secrets(parameters: &mut Vec<(String, String)>, object: &str, secrets: &SecretMask) {
+    parameters.retain(|(name, text)| {
+        text.is_empty() || !secrets.hides(&format!("{object}{name}")) && !secrets.is_in(text)
+    });
 }
 
 /// Returns the position among the sources that a change has, if it is that of a preset.
@@ -130,6 +149,7 @@ impl ResultRecorder {
         self.try_start_presets(device, description, round).await.unwrap_or_else(|error| {
             warn!(%device, %error, "skipped the presets of a device until its next session: the cluster did not respond");
             round.desired = Some(Vec::new());
+            round.is_skipped = true;
             Vec::new()
         })
     }

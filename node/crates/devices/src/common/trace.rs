@@ -4,12 +4,11 @@
 
 use banyan_management::edit;
 use banyan_model::query::ParameterChange;
+use banyan_registry::masking::{MASK, SecretMask};
 use std::fmt::Write;
 
 /// Maximum size of a trace, in bytes. Later messages are dropped.
 const TRACE_BYTES_MAX: usize = 1 << 20;
-/// Placeholder for a password.
-const HIDDEN: &str = "***";
 
 /// The messages of a session, and the change numbers of the requests that wait for them.
 #[derive(Debug, Default)]
@@ -27,6 +26,15 @@ impl Trace {
         Trace { change_numbers: traced.iter().map(|change| change.number).collect(), messages: String::new() }
     }
 
+    /// Masks the secret values in XML messages. A session learns them only after its first messages, and may fail to.
+    pub(crate) fn without(self, secrets: Option<&SecretMask>) -> Trace {
+        let messages = match secrets {
+            Some(secrets) => secrets.apply(&without_passwords(&self.messages, |name| secrets.hides(name))),
+            None => "(withheld, because the session did not learn which values are secret; trace the device again)\n".to_owned(),
+        };
+        Trace { messages, ..self }
+    }
+
     pub(crate) fn add_received(&mut self, message: &str) {
         self.add("device", message);
     }
@@ -41,14 +49,14 @@ impl Trace {
         }
         let message = match message.trim() {
             "" => "(nothing)".to_owned(),
-            message => without_passwords(message),
+            message => without_passwords(message, edit::is_secret),
         };
         let _ = writeln!(self.messages, "--- {from}\n{message}");
     }
 }
 
-/// Redacts a message: hides the content of password elements and the values of password parameters.
-fn without_passwords(message: &str) -> String {
+/// Redacts a message: hides the content of password elements and the values of the parameters that `has_secret` selects.
+fn without_passwords(message: &str, has_secret: impl Fn(&str) -> bool) -> String {
     let mut output = String::with_capacity(message.len());
     let mut is_secret = false;
     // Each part is a tag and the text after it.
@@ -67,10 +75,10 @@ fn without_passwords(message: &str) -> String {
             };
             output.push_str(part);
         } else if is_secret && !text.trim().is_empty() {
-            output.push_str(HIDDEN);
+            output.push_str(MASK);
             output.push_str(&part[text.len()..]);
         } else {
-            is_secret |= edit::is_secret(text.trim());
+            is_secret |= has_secret(text.trim());
             output.push_str(part);
         }
     }
@@ -80,6 +88,7 @@ fn without_passwords(message: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use banyan_registry::{secret_values::explicit, values::value};
 
     #[test]
     fn a_trace_has_no_passwords() {
@@ -95,13 +104,26 @@ mod tests {
                 .to_owned(),
         ]
         .concat();
-        let output = without_passwords(&message);
+        let output = without_passwords(&message, edit::is_secret);
         for secret in ["one", "two", "three"] {
             assert!(!output.contains(&format!(">{secret}<")), "{output}");
         }
         for text in ["home", ">u<", ">0<", "Device.ManagementServer.Password", "xsd:string", ">1201<"] {
             assert!(output.contains(text), "{text}: {output}");
         }
-        assert_eq!(output.matches(HIDDEN).count(), 4, "{output}");
+        assert_eq!(output.matches(MASK).count(), 4, "{output}");
+    }
+
+    #[test]
+    fn a_secret_value_is_masked_by_its_name_and_wherever_it_is_quoted() {
+        let mut trace = Trace { change_numbers: vec![1], messages: String::new() };
+        trace.add_received(
+            "<Item><Source><LocURI>./APN/Code</LocURI></Source><Data>earlier</Data></Item><Data>200</Data>",
+        );
+        trace.add_received("<FaultString>bad r&amp;d-horse</FaultString>");
+        let secrets = SecretMask::of([explicit(value("./APN/Code", "r&d-horse"))].iter());
+        let expected = "--- device\n<Item><Source><LocURI>./APN/Code</LocURI></Source><Data>***</Data></Item><Data>200</Data>\n\
+                        --- device\n<FaultString>bad ***</FaultString>\n";
+        assert_eq!(trace.without(Some(&secrets)).messages, expected);
     }
 }

@@ -1,6 +1,7 @@
 //! The management objects that mirror a device's objects: reads them, and sends their changes to the device.
 
 use super::{
+    presets::is_secret,
     requester::{Reply, SessionError, accepted, has_code, invalid, printable},
     session::Lwm2mSession,
 };
@@ -85,7 +86,9 @@ impl Lwm2mSession<'_> {
         let mut parameters = Vec::new();
         let mut labels = Vec::new();
         for value in self.named(entries) {
-            let Some(mut name) = value.path.parameter() else { continue };
+            // A mask would reach the device if an application wrote it back.
+            let is_shown = !is_secret(&self.requester.profile, &value.path);
+            let Some(mut name) = value.path.parameter().filter(|_| is_shown) else { continue };
             if path.ids().len() == 1 {
                 name = format!("i{}.{name}", value.path.ids()[1]);
             }

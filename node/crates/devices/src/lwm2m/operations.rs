@@ -3,6 +3,7 @@
 use super::{
     commands::{Arguments, Results},
     negotiation::links,
+    presets::mask_secrets,
     requester::{Reply, SessionError, accepted, invalid, printable, unknown_outcome},
     session::Lwm2mSession,
     values::add_units,
@@ -204,8 +205,9 @@ impl Lwm2mSession<'_> {
         self.save_record(|record| record.registration.lifetime = seconds).await
     }
 
-    /// Adds the names and units to values.
+    /// Adds the names and units to values, and masks the secret ones.
     pub(super) fn named(&self, mut entries: Vec<Entry>) -> Vec<NamedValue> {
+        mask_secrets(&self.requester.profile, &mut entries);
         add_units(&mut entries, &self.device.record());
         let named = |Entry { path, value, unit, .. }| {
             let definition = self.requester.resources.definition(&path);

@@ -7,11 +7,17 @@ use super::{
     session::Lwm2mSession,
 };
 use crate::common::presets::PresetRound;
-use banyan_management::{common::Fault, edit::Outcome, lwm2m::Registration, mapping::Object};
+use banyan_management::{
+    common::Fault,
+    edit::Outcome,
+    lwm2m::{Entry, Registration, ResourcePath, Value},
+    mapping::Object,
+};
 use banyan_model::{Path, query::OpenCommand};
 use banyan_proto::v1::SessionKind;
 use banyan_registry::{
     Protocol,
+    masking::MASK,
     profile::{PREFIX, Profile},
     wildcards::Instances,
 };
@@ -39,6 +45,9 @@ impl LwM2m {
             if let Err(why) = Arc::make_mut(&mut profile).set(&setting.key, &setting.value) {
                 faults.push((setting.key.clone(), invalid(why)));
             }
+        }
+        if let Some(secrets) = round.secrets().filter(|secrets| !secrets.names().is_empty()) {
+            Arc::make_mut(&mut profile).secrets = secrets;
         }
         (profile, faults)
     }
@@ -99,6 +108,19 @@ impl Lwm2mSession<'_> {
         }
         accepted!(self.requester.write_by_instance(&mut differing).await?);
         self.follow_lifetime(&differing).await.map(Ok)
+    }
+}
+
+/// Returns true if a resource, or an instance of one, holds a secret value.
+pub(super) fn is_secret(profile: &Profile, path: &ResourcePath) -> bool {
+    let hides = |ids: &[u16]| profile.secrets.hides(&ResourcePath::of(ids).to_string());
+    !profile.secrets.names().is_empty() && (hides(path.ids()) || path.ids().get(..3).is_some_and(hides))
+}
+
+/// Masks the secret values among those that a device has sent.
+pub(super) fn mask_secrets(profile: &Profile, entries: &mut [Entry]) {
+    for entry in entries.iter_mut().filter(|entry| is_secret(profile, &entry.path)) {
+        entry.value = Value::Text(MASK.to_owned());
     }
 }
 

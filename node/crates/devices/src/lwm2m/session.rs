@@ -6,6 +6,7 @@ use super::{
     device::{Device, PendingWork},
     record::{Record, Setup, State},
     requester::{Requester, SessionError},
+    traced,
 };
 use crate::common::{
     trace::Trace,
@@ -137,7 +138,9 @@ impl<'a> Lwm2mSession<'a> {
             }
         }
         result.and(self.save_setup().await)?;
-        self.server.results.report_trace(&self.device.path, mem::take(&mut self.requester.trace)).await;
+        let mut trace = mem::take(&mut self.requester.trace);
+        trace.messages = traced::without_secrets(&trace.messages, &self.requester.profile.secrets);
+        self.server.results.report_trace(&self.device.path, trace).await;
         Ok(())
     }
 

@@ -1,6 +1,6 @@
 //! Stores the values of a device as readings in the containers of its scl.
 
-use super::{LwM2m, device::Device, record::Record};
+use super::{LwM2m, device::Device, presets::mask_secrets, record::Record};
 use crate::common::stored::check_status;
 use banyan_client::as_one_request;
 use banyan_http::request::readings::store_senml;
@@ -10,7 +10,7 @@ use banyan_model::{
 };
 use serde::Serialize;
 use serde_json::Number;
-use std::{collections::BTreeMap, slice};
+use std::{collections::BTreeMap, slice, sync::Arc};
 
 /// Maximum number of containers that one message writes to.
 const CONTAINERS_MAX: usize = 64;
@@ -52,13 +52,14 @@ impl LwM2m {
         mut entries: Vec<Entry>,
         number: Option<u64>,
     ) -> Result<Vec<Rejection>, String> {
+        let profile = Arc::clone(&device.contact.lock().profile);
+        mask_secrets(&profile, &mut entries);
         self.remember_units(device, &entries).await?;
         add_units(&mut entries, &device.record());
-        let names_readings = device.contact.lock().profile.names_readings;
         let mut rejected = Vec::new();
         let mut containers = BTreeMap::<String, Vec<Reading>>::new();
         for entry in entries {
-            match reading(resources, entry, names_readings) {
+            match reading(resources, entry, profile.names_readings) {
                 Ok((container, reading)) => containers.entry(container).or_default().push(reading),
                 Err(why) => rejected.push(why),
             }

@@ -7,11 +7,13 @@
 use super::{CONNECTION_REQUESTS, PUBLIC_ADDRESS};
 use crate::common::{
     DATAGRAM_SCHEME,
+    presets::remove_secrets,
     sessions::OpenSession,
     writer::{DeviceReport, ObjectUpdate, SessionReport},
 };
 use banyan_management::cwmp::{ObjectReport, Session, UNKNOWN_NAME};
 use banyan_model::query::{DeviceState, WantedObject};
+use banyan_registry::masking::SecretMask;
 use http::Uri;
 
 /// URI schemes of addresses that an operator assigned to a device. These addresses are never overwritten.
@@ -31,15 +33,20 @@ pub(super) fn objects_to_read(state: &DeviceState, describes: bool) -> Vec<Strin
 }
 
 /// Returns the report of a finished session. `takes_datagrams` means that a device behind NAT can be woken at its
-/// public address.
-pub(super) fn of_session(open: OpenSession, takes_datagrams: bool) -> SessionReport {
+/// public address. If the device's `secrets` are unknown, the next session reads the objects again.
+pub(super) fn of_session(
+    open: OpenSession,
+    takes_datagrams: bool,
+    secrets: Option<&SecretMask>,
+) -> SessionReport {
     let OpenSession { device, session, state, describes, .. } = open;
     let is_scl = device.segments().len() == 2;
     let url = session.value(&format!("{CONNECTION_REQUESTS}URL"));
     let public_address = session.value(PUBLIC_ADDRESS).filter(|_| takes_datagrams);
     let address = trigger_address(url, public_address, state.trigger_address.as_deref());
     let objects = state.objects.iter().filter_map(|object| {
-        let report = report(&session, object)?;
+        let mut report = report(&session, object)?;
+        remove_secrets(&mut report.parameters, &object.original, secrets?);
         Some(ObjectUpdate { object: object.clone(), report, changed_values: changes_in(object, &state) })
     });
     let tables = if describes { session.tables().to_vec() } else { Vec::new() };
@@ -48,7 +55,8 @@ pub(super) fn of_session(open: OpenSession, takes_datagrams: bool) -> SessionRep
         objects: if describes { session.objects() } else { Vec::new() },
         position: session.position(),
         parameters: Vec::new(),
-        described_software: describes.then(|| session.software().to_owned()),
+        described_software: (describes && (secrets.is_some() || state.objects.is_empty()))
+            .then(|| session.software().to_owned()),
         device,
     };
     SessionReport { objects: objects.collect(), tables, statement }

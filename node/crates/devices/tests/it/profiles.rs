@@ -62,3 +62,29 @@ fn a_wildcard_in_a_value_stands_for_the_registered_instances() {
         );
     });
 }
+
+#[test]
+fn a_secret_reaches_the_device_but_no_mirror_result_reading_or_fault() {
+    const NAME: &str = "/3303/0/5750";
+    with_scl(async |scl| {
+        scl.set_profile(json!({"lwm2m.readings": "ids"})).await;
+        for (preset, resource) in [("name", NAME), ("number", "/1/0/1")] {
+            let body = json!({"values": {resource: {"$secret": "hush-hush"}}});
+            scl.expect(201, "PUT", &format!("/m2m/presets/{preset}"), Some(body)).await;
+        }
+        let device = Device::registered(scl, "m", "", |device| device.set(NAME, "factory")).await;
+        let fault = scl.wait_for_text("/m2m/presets/number", "4.00").await;
+        assert_eq!(device.state().values[NAME], "hush-hush");
+        let mirror = scl.wait_for_text(&scl.show("m", "./3303/0").await, "r5700").await;
+        let result = scl.run("m", "read", &[("path", "/3303/0")]).await["values"].clone();
+        assert_eq!(device.send_values(json!([{"n": NAME, "vs": "hush-hush"}])).await.code, Code::CHANGED);
+        let readings = scl.readings("m", "object3303").await.concat();
+        assert!(
+            !mirror.contains("r5750") && result.contains("***") && readings.contains("***"),
+            "{mirror} {result} {readings}"
+        );
+        for text in [fault, mirror, result, readings] {
+            assert!(!text.contains("hush"), "{text}");
+        }
+    });
+}

@@ -54,6 +54,8 @@ pub struct Forwarder {
     pub unreached: Arc<UnreachedSubscribers>,
     /// The setting `text_content`.
     pub text_content: bool,
+    /// False if a client may name any entity, like a console user. It then gets no secret values.
+    pub sends_secrets: bool,
 }
 
 impl Handler for Forwarder {
@@ -118,7 +120,13 @@ impl Handler for Forwarder {
     fn exchange(&self, mut request: RequestPrimitive, peer: &Peer) -> impl Future<Output = Exchange> + Send {
         async move {
             self.unreached.report_request(&request.requesting_entity.0);
+            let reader = self.reader_of_secrets(&request);
             let mut exchange = self.check_and_respond(&mut request, peer).await;
+            if let Some(name) = reader
+                && let Err(failure) = rarely(|| self.add_secrets(&name, &mut exchange.response)).await
+            {
+                return failure.response().into();
+            }
             if self.text_content {
                 text_content::show(&mut exchange.response.body);
             }

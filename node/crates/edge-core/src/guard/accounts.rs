@@ -139,6 +139,24 @@ impl Accounts {
         Ok(self.log_in(LoginKind::User, user, find).await?.0)
     }
 
+    /// Like [`Accounts::by_proof`], for the common login with which the TR-069 device with this serial number enrolls.
+    ///
+    /// # Errors
+    /// The cluster did not respond.
+    pub async fn by_enrollment(
+        &self,
+        user: &str,
+        serial: &str,
+        is_presented: impl Fn(&str) -> bool,
+    ) -> Result<Verdict, LookupError> {
+        let find = |account: &Arc<Account>| {
+            let password = account.common_password().filter(|password| is_presented(password))?;
+            let id = credential_id(&account.path, LoginKind::Enrollment, password);
+            Some(DeviceLogin { account: Arc::clone(account), id, unconfirmed: None })
+        };
+        Ok(self.log_in(LoginKind::Enrollment, &device::enrollment_login(user, serial), find).await?.0)
+    }
+
     /// Finds the device that has a certificate's commonName, or a token's login name.
     ///
     /// # Errors
@@ -324,10 +342,17 @@ impl Account {
         Some(&self.stored.next.as_ref().filter(|_| self.stored.sends_next)?.secret.as_ref()?.password)
     }
 
+    /// Returns the password with which the device may enroll.
+    fn common_password(&self) -> Option<&str> {
+        Some(&self.stored.enrollment.as_ref()?.secret.as_ref()?.password)
+    }
+
     fn accepts(&self, id: &CredentialId) -> bool {
         let v1::DeviceAccount { name, logins, current, next, .. } = &self.stored;
         let secrets = [current, next].into_iter().flatten();
-        let names = device::logins(name, logins.as_ref()).filter(|(kind, _)| *kind != LoginKind::User);
+        let names = device::logins(name, logins.as_ref())
+            .filter(|(kind, _)| matches!(kind, LoginKind::Certificate | LoginKind::Token));
+        let names = names.chain(self.common_password().map(|password| (LoginKind::Enrollment, password)));
         let mut credentials = secrets.map(|secret| (LoginKind::User, secret_text(secret))).chain(names);
         !self.is_blocked()
             && (*id == UNLESS_BLOCKED
@@ -339,6 +364,12 @@ impl DeviceLogin {
     /// Returns true if the device has not used this secret before.
     pub fn is_new(&self) -> bool {
         self.unconfirmed.is_some()
+    }
+
+    /// Returns true if the device has presented the common login of its vendor.
+    pub fn is_enrollment(&self) -> bool {
+        let id = |password| credential_id(&self.account.path, LoginKind::Enrollment, password);
+        self.account.common_password().map(id) == Some(self.id)
     }
 }
 

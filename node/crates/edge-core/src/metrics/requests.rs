@@ -1,6 +1,6 @@
 //! Completed requests by reference point, method and status, and their duration.
 
-use super::GaugeGuard;
+use super::{GaugeGuard, recording::Recording};
 use banyan_console::Recorder;
 use banyan_http::{Response, Service};
 use banyan_metrics::{Gauge, Histogram};
@@ -163,7 +163,8 @@ impl<S> CountingService<S> {
         let trace = step.as_ref().map(Step::trace);
         let line = Line::new(&request, peer, trace);
         let mut exchange = Exchange { counters: &self.counters, method, is_poll, start, status: None, line };
-        let recording = self.recorder.as_ref().and_then(|recorder| recorder.begin(&mut request, peer));
+        let recording =
+            self.recorder.as_ref().and_then(|recorder| Recording::begin(recorder, &mut request, peer));
         let response = banyan_trace::within(trace, respond(request)).await;
         if let Some(step) = step {
             end(step, &response);

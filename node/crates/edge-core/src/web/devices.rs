@@ -111,9 +111,7 @@ impl DevicesApi {
             ("POST", ["devices", name, "labels"]) => {
                 changes::done(name, &self.registry.label(name, changes::edit(&body.bytes)?).await?)
             }
-            ("POST", ["devices", name, "values"]) => {
-                changes::done(name, &self.registry.set(name, changes::edit(&body.bytes)?).await?)
-            }
+            ("POST", ["devices", name, "values"]) => self.set(name, &body.bytes).await,
             ("DELETE", ["presets", name]) => changes::done(name, &self.registry.delete_preset(name).await?),
             _ => Err(unknown(&head.method, &path)),
         }

@@ -61,10 +61,23 @@ impl RequestRouter {
         deadline: Instant,
         answer: pending::Answer,
     ) {
-        let mut batch = match v1::BrokerBatch::decode(batch) {
+        let batch = match v1::BrokerBatch::decode(batch) {
             Ok(batch) => v1::BrokerBatch { new_containers: Vec::new(), remote_copies: Vec::new(), ..batch },
             Err(error) => return answer(What::Refused(error.to_string())),
         };
+        self.with_masked_reports(batch, deadline, answer, move |router, batch, answer| {
+            router.route_batch(batch, claimed, id, deadline, answer);
+        });
+    }
+
+    fn route_batch(
+        &self,
+        mut batch: v1::BrokerBatch,
+        claimed: ShardId,
+        id: RequestId,
+        deadline: Instant,
+        answer: pending::Answer,
+    ) {
         let subtree = batch.subtree.clone().map(Path::from).unwrap_or_default();
         let (responsible, shard) = match self.replica_of(&subtree.subtree(), claimed) {
             Ok(replica) => replica,

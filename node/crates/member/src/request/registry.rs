@@ -2,6 +2,7 @@
 //!
 //! `write` executes batches and `query` reads. Only the leader knows `presence`, which devices are online, and the newest events of
 //! their `histories`. `rollouts` finds the open campaigns, and `attempts` gives a device their commands.
+//! `secret_values` seals and opens the desired values that are secrets.
 
 mod attempts;
 mod histories;
@@ -9,6 +10,7 @@ mod presence;
 mod query;
 mod rollouts;
 mod sealed_arguments;
+mod secret_values;
 mod subscribers;
 mod write;
 

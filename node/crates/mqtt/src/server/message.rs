@@ -71,6 +71,18 @@ impl Message {
         })
     }
 
+    /// Returns a copy for one subscriber, with another payload.
+    pub(super) fn with_payload(&self, payload: Bytes) -> Arc<Message> {
+        Arc::new(Message {
+            instance: self.instance.clone(),
+            payload,
+            envelope: self.envelope.clone(),
+            content_type: self.content_type.clone(),
+            share: OnceLock::new(),
+            ..*self
+        })
+    }
+
     /// Returns the slot of the message's container.
     pub(super) fn slot(&self) -> Slot {
         address::slot(&self.instance.address).unwrap_or(self.slots.first)

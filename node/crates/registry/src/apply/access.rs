@@ -62,6 +62,7 @@ impl<V: TreeView> Context<'_, V> {
                     record.factory = replaced;
                 }
                 record.sends_next = false;
+                record.enrollment = None;
                 Ok(Some(notice))
             } else if is(record.factory.as_ref(), digest) {
                 // After a factory reset, the rotation starts again. The device may need several sessions for it.
@@ -120,5 +121,6 @@ impl<V: TreeView> Context<'_, V> {
 pub(super) fn replace_secret(record: &mut v1::DeviceRecord, secret: v1::SealedSecret) {
     (record.current, record.next, record.factory) = (Some(secret), None, None);
     record.sends_next = false;
+    record.enrollment = None;
     record.logins.iter_mut().for_each(|logins| logins.token.clear());
 }

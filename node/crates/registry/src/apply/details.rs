@@ -6,6 +6,7 @@ use crate::{
     campaign::RARE_CONTACT_MS,
     device, presets, records,
     search::CONTACT_PRECISION_MS,
+    secret_values,
     values::{self, LABELS_MAX},
 };
 use banyan_model::{TreeView, query::DEVICE_INFO, tree::Tree};
@@ -24,9 +25,15 @@ impl<V: TreeView> Context<'_, V> {
 
     pub(super) fn set(&mut self, name: &str, edit: v1::EditValues) -> Applied<V> {
         self.change(name, |record| {
-            presets::check_values(&edit.set, Some(Protocol::stored(&record.protocol)))?;
+            let is_own =
+                |value: &v1::DeviceValue| value.is_secret && value.key.starts_with(secret_values::PREFIX);
+            let (secrets, mut overrides): (Vec<_>, Vec<_>) = edit.set.into_iter().partition(is_own);
+            record.secrets.retain(|secret| !edit.removed.contains(&secret.key));
+            secret_values::set_own(record, secrets)?;
+            presets::check_values(&overrides, Some(Protocol::stored(&record.protocol)))?;
+            secret_values::keep_unchanged(&mut overrides, &record.overrides)?;
             record.overrides.retain(|value| !edit.removed.contains(&value.key));
-            edit.set.into_iter().for_each(|value| values::set(&mut record.overrides, value));
+            overrides.into_iter().for_each(|value| values::set(&mut record.overrides, value));
             presets::check_values(&record.overrides, None).map(|()| None)
         })
     }
@@ -142,7 +149,8 @@ impl<V: TreeView> Context<'_, V> {
             && !device::has_credentials(&record)
             && !record.is_blocked
             && record.labels.is_empty()
-            && record.overrides.is_empty();
+            && record.overrides.is_empty()
+            && record.secrets.is_empty();
         if is_disposable && self.record_of_scl(name)?.is_none() {
             self.remove(&record)?;
         }

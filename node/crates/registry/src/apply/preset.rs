@@ -1,13 +1,18 @@
 //! Creates, changes and deletes presets.
 
 use super::{Applied, Context, rejection, result};
-use crate::{presets, records};
+use crate::{presets, records, secret_values};
 use banyan_model::TreeView;
 use banyan_proto::v1::{self, RegistryStatus};
 
 impl<V: TreeView> Context<'_, V> {
     pub(super) fn put_preset(&mut self, mut preset: v1::Preset) -> Applied<V> {
         if let Err(why) = presets::check(&preset) {
+            return Ok(rejection(why));
+        }
+        let stored: v1::Preset =
+            records::get(self.tree.view(), &records::preset_key(&preset.name))?.unwrap_or_default();
+        if let Err(why) = secret_values::keep_unchanged(&mut preset.values, &stored.values) {
             return Ok(rejection(why));
         }
         preset.values.sort_by(|one, other| one.key.cmp(&other.key));

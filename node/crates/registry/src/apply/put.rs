@@ -1,7 +1,7 @@
 //! Adds a device, and claims its login names.
 
-use super::{Applied, Context, access::replace_secret, is, rejection, result, sealed};
-use crate::{Protocol, device, records, values};
+use super::{Applied, Context, access::replace_secret, enroll::enroll, is, rejection, result, sealed};
+use crate::{Protocol, device, records, secret_values, values};
 use banyan_model::TreeView;
 use banyan_proto::v1::{self, LoginKind, PutMode, RegistryStatus};
 
@@ -23,6 +23,7 @@ impl<V: TreeView> Context<'_, V> {
         });
         let created_scl = put.created_scl;
         let is_new = existing.is_none() || created_scl;
+        let imported_facts = put.facts.clone();
         let mut notice = match update(&mut after, put, is_new, self.has_fleet_operations) {
             Ok(notice) => notice,
             Err(why) => return Ok(rejection(why)),
@@ -35,11 +36,12 @@ impl<V: TreeView> Context<'_, V> {
         notice.closes &= had_credentials;
         let is_added = is_new || !had_credentials && device::has_credentials(&after);
         let notice = (notice != v1::DeviceNotice::default()).then_some(notice);
+        let reason = ignored_facts(&after, &imported_facts);
         let mut result = self.store(before.as_ref(), after, notice)?;
         if is_added {
             result.set_status(RegistryStatus::Created);
         }
-        Ok(v1::RegistryResult { created_scl, ..result })
+        Ok(v1::RegistryResult { created_scl, reason, ..result })
     }
 
     /// Points a login name to a device, unless it belongs to another one.
@@ -83,8 +85,11 @@ fn update(
     for fact in put.facts.into_iter().filter(|fact| values::FACTS.contains(&fact.key.as_str())) {
         import_fact(record, values::value(fact.key, values::printable(&fact.value)), has_fleet_operations);
     }
+    secret_values::set_own(record, put.secrets)?;
     let mut notice = v1::DeviceNotice::default();
-    if let Some(secret) = sealed(put.secret)? {
+    if let Some(common) = sealed(put.enrollment)? {
+        notice = enroll(record, common, sealed(put.secret)?, mode)?;
+    } else if let Some(secret) = sealed(put.secret)? {
         let was_blocked = record.is_blocked;
         if has_fleet_operations && mode == PutMode::ImportRotating && !is_in_use(record, &secret) {
             // The file's secret is wanted even if an earlier import had it, and a rotation has replaced it since.
@@ -103,13 +108,22 @@ fn update(
 /// Sets a fact, unless the device has reported it.
 fn import_fact(record: &mut v1::DeviceRecord, fact: v1::DeviceValue, has_fleet_operations: bool) {
     let bit = values::fact_bit(&fact.key);
-    // Release 0.4.0 did not record which facts were imported.
-    let is_unseen = record.contact_ms == 0 && record.reported.is_empty();
-    let is_replaceable = has_fleet_operations && (is_unseen || record.imported_facts & bit != 0);
+    // Release 0.4.0 did not record which facts were imported. An application reports its facts only on `reported`.
+    let has_had_session = record.contact_ms != 0 && Protocol::stored(&record.protocol).is_managed();
+    let is_unreported = !has_had_session && record.reported.is_empty();
+    let is_replaceable = has_fleet_operations && (is_unreported || record.imported_facts & bit != 0);
     if values::get(&record.facts, &fact.key).is_none_or(|known| is_replaceable && known != fact.value) {
         record.imported_facts |= if has_fleet_operations { bit } else { 0 };
         values::set(&mut record.facts, fact);
     }
+}
+
+/// Returns the facts that a record keeps although the import has others, as `KEY=VALUE` words.
+fn ignored_facts(record: &v1::DeviceRecord, imported: &[v1::DeviceValue]) -> String {
+    let is_kept = |known: &&v1::DeviceValue| {
+        values::get(imported, &known.key).is_some_and(|text| values::printable(text) != known.value)
+    };
+    values::words(&record.facts.iter().filter(is_kept).cloned().collect::<Vec<_>>())
 }
 
 fn is_in_use(record: &v1::DeviceRecord, secret: &v1::SealedSecret) -> bool {
@@ -172,6 +186,7 @@ fn add_secret(
     if is_import {
         record.imported = secret.digest.clone();
     }
+    record.enrollment = None;
     notice.closes = true;
     notice.accepts = !is_import;
     // A managed device without a secret here may have one from before the registry, which stays valid like any other.
@@ -199,6 +214,7 @@ fn set_logins(record: &mut v1::DeviceRecord, new: v1::DeviceLogins, mode: PutMod
         ("user", &mut after.user, user),
         ("certificate", &mut after.certificate, new.certificate),
         ("token", &mut after.token, new.token),
+        ("common login or serial number", &mut after.enrollment, new.enrollment),
     ] {
         device::check_login(what, &new)?;
         if new.is_empty() || *known == new {

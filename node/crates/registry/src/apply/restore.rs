@@ -34,6 +34,7 @@ impl<V: TreeView> Context<'_, V> {
 fn merge(record: &mut DeviceRecord, added: DeviceRecord) -> &'static str {
     if device::has_credentials(&added) {
         record.protocol = added.protocol;
+        record.enrollment = None;
     }
     record.is_blocked |= added.is_blocked;
     record.contact_ms = record.contact_ms.max(added.contact_ms);
@@ -46,11 +47,12 @@ fn merge(record: &mut DeviceRecord, added: DeviceRecord) -> &'static str {
         (&mut record.labels, added.labels),
         (&mut record.facts, added.facts),
         (&mut record.overrides, added.overrides),
+        (&mut record.secrets, added.secrets),
         (&mut record.reported, added.reported),
     ] {
         newer.into_iter().for_each(|value| values::set(all, value));
     }
-    if let Some(v1::DeviceLogins { user, certificate, token }) = added.logins {
+    if let Some(v1::DeviceLogins { user, certificate, token, .. }) = added.logins {
         let logins = record.logins.get_or_insert_default();
         for (login, newer) in
             [(&mut logins.user, user), (&mut logins.certificate, certificate), (&mut logins.token, token)]

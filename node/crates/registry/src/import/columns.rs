@@ -1,6 +1,9 @@
 //! The meaning of a table's columns, by their headings.
 
-use crate::values::{self, is_key_character};
+use crate::{
+    secret_values,
+    values::{self, is_key_character},
+};
 use banyan_proto::v1::DeviceValue;
 
 /// The fields with their usual headings. If a table has several headings of a field, the first in this list counts.
@@ -45,6 +48,8 @@ pub(super) enum Column {
     /// One of the fields in [`HEADINGS`].
     Field(&'static str),
     Label(String),
+    /// A secret for templates, with its key.
+    Secret(String),
     Ignored,
     /// The column has no heading, so its cells must be empty.
     Blank,
@@ -62,15 +67,18 @@ fn plain(heading: &str) -> String {
 pub(super) fn known(headings: &[&str], options: &[DeviceValue]) -> Result<Vec<Option<Column>>, String> {
     let names: Vec<String> = headings.iter().map(|heading| plain(heading)).collect();
     let mut columns = vec![None; headings.len()];
-    for DeviceValue { key, value } in options {
+    for DeviceValue { key, value, .. } in options {
         let column = match HEADINGS.iter().find(|(field, _)| field == value) {
             Some((field, _)) => Column::Field(field),
             None if value == "ignore" => Column::Ignored,
             None if value == "label" => Column::Label(label_key(key)),
+            None if let Some(name) = value.strip_prefix(secret_values::PREFIX) => {
+                secret_values::check_name(name).map(|()| Column::Secret(value.clone()))?
+            }
             None => {
                 let fields = HEADINGS.map(|(field, _)| field).join(", ");
                 return Err(format!(
-                    "--column {key}={value}: the field must be one of {fields}, label or ignore"
+                    "--column {key}={value}: the field must be one of {fields}, secret:NAME, label or ignore"
                 ));
             }
         };
@@ -105,11 +113,15 @@ pub(super) fn all(headings: &[&str], options: &[DeviceValue]) -> Result<Vec<Colu
         let column = match known {
             Some(column) => column,
             None if heading.is_empty() => Column::Blank,
+            None if let Some(name) = heading.strip_prefix(secret_values::PREFIX) => {
+                secret_values::check_name(name).map(|()| Column::Secret((*heading).to_owned()))?
+            }
             None if is_export && EXPORTED_STATE.contains(heading) => Column::Ignored,
             None if looks_secret(heading) => {
                 return Err(format!(
                     "the column {heading:?} may hold secrets, which must not become labels; pass --column \
-                     '{heading}=FIELD', where FIELD is password (text), key_hex (hexadecimal), token, ignore or label"
+                     '{heading}=FIELD', where FIELD is password (text), key_hex (hexadecimal), token, secret:NAME (for \
+                     presets), ignore or label"
                 ));
             }
             None => Column::Label(label_key(heading)),
@@ -118,7 +130,7 @@ pub(super) fn all(headings: &[&str], options: &[DeviceValue]) -> Result<Vec<Colu
             values::check_label_key(key)
                 .map_err(|why| format!("column {heading:?}: {why}, or pass --column '{heading}=ignore'"))?;
         }
-        if matches!(column, Column::Field(_) | Column::Label(_)) && columns.contains(&column) {
+        if !matches!(column, Column::Ignored | Column::Blank) && columns.contains(&column) {
             return Err(format!(
                 "the column {heading:?} has the same meaning as an earlier one; rename or delete it"
             ));

@@ -4,7 +4,7 @@ use super::{
     DeviceFile, NewDevice, Options, RejectedLine,
     columns::{self, Column},
 };
-use crate::{Protocol, secrets, values};
+use crate::{Protocol, secret_values, secrets, values};
 use csv::{Reader, ReaderBuilder, StringRecord};
 use std::{borrow::Cow, cmp::Reverse};
 
@@ -164,6 +164,7 @@ fn describe(heading: &Heading, headings: &[&str], columns: &[Column]) -> String 
         Column::Field(field) if heading == field => Some((*field).to_owned()),
         Column::Field(field) => Some(format!("{heading} ({field})")),
         Column::Label(key) => Some(format!("{heading} (label {key})")),
+        Column::Secret(key) => Some(format!("{heading} ({key})")),
         Column::Ignored => Some(format!("{heading} (ignored)")),
         Column::Blank => None,
     };
@@ -209,10 +210,17 @@ fn fill(
         device.name = values::printable(plain_text(name));
     }
     for (column, cell) in cells() {
-        let text =
-            if matches!(column, Column::Field("password" | "salt")) { cell.trim() } else { plain_text(cell) };
-        let what = if let Column::Field(field) = column { field } else { "a label" };
-        if FORMULA_ERRORS.contains(&text) && matches!(column, Column::Field(_)) {
+        let text = if matches!(column, Column::Field("password" | "salt") | Column::Secret(_)) {
+            cell.trim()
+        } else {
+            plain_text(cell)
+        };
+        let what = match column {
+            Column::Field(field) => field,
+            Column::Secret(key) => key.as_str(),
+            _ => "a label",
+        };
+        if FORMULA_ERRORS.contains(&text) && !matches!(column, Column::Label(_)) {
             return Err(format!(
                 "a spreadsheet has replaced the value of {what} with a formula error; open the original file with that \
                  column as text, and save it again"
@@ -226,8 +234,13 @@ fn fill(
         }
         match column {
             _ if text.is_empty() => {}
-            Column::Field("password") if text != cell && !is_padded => {
-                return Err("the password starts or ends with a space; delete the space".to_owned());
+            Column::Field("password") | Column::Secret(_) if text != cell && !is_padded => {
+                return Err(format!("the {what} starts or ends with a space; delete the space"));
+            }
+            Column::Secret(key) => {
+                let secret = secret_values::explicit(values::value(key, text));
+                secret_values::check(&secret)?;
+                values::set(&mut device.secret_values, secret);
             }
             Column::Field("name") => text.clone_into(&mut device.name),
             Column::Field("user") => text.clone_into(&mut device.logins.user),

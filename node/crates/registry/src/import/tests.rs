@@ -262,3 +262,15 @@ proptest! {
         prop_assert_eq!(file.devices.len() + file.rejected.len(), lines.len());
     }
 }
+
+#[test]
+fn a_column_can_hold_a_secret_for_presets() {
+    let text = "name,PPPoE Password,secret:wifi\na,one,two\nb,,#NAME?\nc, three,\n";
+    assert!(error(text).contains("secret:NAME"));
+    let options = Options { columns: vec![values::value("PPPoE Password", "secret:pppoe")], ..options() };
+    let file = read(text.as_bytes(), &options, &scl()).unwrap();
+    let expected = [("secret:pppoe", "one"), ("secret:wifi", "two")]
+        .map(|(key, text)| crate::secret_values::explicit(values::value(key, text)));
+    assert_eq!((&file.devices[0].secret_values[..], &file.devices[0].labels[..]), (&expected[..], &[][..]));
+    assert_eq!(file.rejected.iter().map(|line| line.line).collect::<Vec<_>>(), [3, 4]);
+}

@@ -14,6 +14,12 @@ impl Shard {
         values::get(&self.record("a").facts, "model").unwrap().to_owned()
     }
 
+    fn report_model(&mut self, model: &str) {
+        let facts = vec![value("model", model)];
+        let reported = Some(v1::ReportedValues { values: facts.clone(), texts: Vec::new() });
+        self.report("a", v1::DeviceReport { facts, reported, ..Default::default() });
+    }
+
     fn contact(&mut self) {
         self.run("a", Kind::Contact(v1::DeviceContact { protocol: "mqtt".to_owned(), at_ms: 7 }));
     }
@@ -27,7 +33,7 @@ fn an_import_replaces_the_facts_that_the_device_has_not_reported() {
     shard.contact();
     assert_eq!(shard.import_model("HG-2"), "HG-2");
     assert_eq!(shard.candidates(&texts(&["model=HG-2"])), ["a"]);
-    shard.report("a", v1::DeviceReport { facts: vec![value("model", "HG-2")], ..Default::default() });
+    shard.report_model("HG-2");
     assert_eq!(shard.import_model("HG-3"), "HG-2");
 }
 
@@ -39,6 +45,18 @@ fn a_shard_with_replicas_of_the_previous_release_keeps_its_rule_for_facts() {
     assert_eq!(shard.record("a").imported_facts, 0);
     shard.is_mixed = false;
     assert_eq!(shard.import_model("HG-1"), "HG-1");
+}
+
+#[test]
+fn an_import_corrects_or_reports_the_facts_of_a_device_that_the_previous_release_has_seen() {
+    let mut shard = Shard { is_mixed: true, ..Shard::default() };
+    shard.import_model("HG1");
+    shard.contact();
+    shard.is_mixed = false;
+    assert_eq!(shard.import_model("HG-1"), "HG-1");
+    shard.report_model("HG-2");
+    let put = |model| v1::PutDevice { facts: vec![value("model", model)], ..Default::default() };
+    assert_eq!([put("HG-1"), put("HG-2")].map(|put| shard.put_with(put).reason), ["model=HG-2", ""]);
 }
 
 #[test]

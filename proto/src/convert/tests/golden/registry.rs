@@ -65,7 +65,7 @@ fn device() -> v1::DeviceRecord {
     v1::DeviceRecord {
         name: "box-7".to_owned(),
         protocol: "tr069".to_owned(),
-        logins: Some(v1::DeviceLogins { user, certificate, token }),
+        logins: Some(v1::DeviceLogins { user, certificate, token, enrollment: String::new() }),
         current: secret("current"),
         next: secret("next"),
         factory: secret("factory"),
@@ -90,9 +90,11 @@ fn device() -> v1::DeviceRecord {
         contact_ms: AT.0 - 3,
         imported_facts: 0,
         reported_texts: Vec::new(),
+        secrets: Vec::new(),
+        enrollment: None,
     }
 }
 
 fn values(key: &str) -> Vec<v1::DeviceValue> {
-    vec![v1::DeviceValue { key: key.to_owned(), value: "value".to_owned() }]
+    vec![v1::DeviceValue { key: key.to_owned(), value: "value".to_owned(), ..Default::default() }]
 }

@@ -24,7 +24,7 @@ const SEARCH_PARAMETERS: [Parameter; 5] = [
     LIMIT,
 ];
 
-const IMPORT_PARAMETERS: [Parameter; 7] = [
+const IMPORT_PARAMETERS: [Parameter; 8] = [
     ("protocol", "string", "The protocol of the devices that have none in the file."),
     ("label", "list", "A label for all devices, as KEY=VALUE."),
     ("column", "list", "The meaning of a column, as HEADING=FIELD."),
@@ -34,6 +34,7 @@ const IMPORT_PARAMETERS: [Parameter; 7] = [
         "The text encoding, such as windows-1251, if it is not UTF-8, UTF-16 or Windows-1252.",
     ),
     ("hash", "string", "How EMQX has hashed the passwords, such as sha256:suffix or pbkdf2:sha256:4096."),
+    ("enroll", "boolean", "The user and the password are the common login with which TR-069 devices enroll."),
     ("rotate", "boolean", "Replaces the credentials of devices that already have others."),
     ("dry-run", "boolean", "Reports the outcome without changing anything."),
 ];
@@ -246,9 +247,11 @@ fn device_schemas() -> [(&'static str, Json); 4] {
             "user": text(),
             "has_secret": flag(),
             "has_unused_secret": flag(),
+            "is_enrolling": described(flag(), "True while the device may use its vendor's common login."),
             "has_token": flag(),
             "certificate": nullable(text()),
-        }), &[]),
+        }), &["is_enrolling"]),
+        "secrets": described(list(text()), "The keys of the secrets that presets can use, such as secret:pppoe."),
         "desired": list(object(desired, &[])),
         "reported": described(texts_by_key(), "Absent for a managed device."),
         "history": described(list(reference("DeviceEvent")), "The newest event first. Repeats are merged."),
@@ -261,7 +264,7 @@ fn device_schemas() -> [(&'static str, Json); 4] {
         "incomplete": described(flag(), "True if a shard's leader is new, so that online devices may appear offline."),
     });
     [
-        ("DeviceDetails", object(joined(&summary, details), &["reported", "history", "problems"])),
+        ("DeviceDetails", object(joined(&summary, details), &["reported", "history", "problems", "secrets"])),
         ("DeviceEvent", object(event, &[])),
         ("DeviceSummary", object(summary, &[])),
         ("DevicePage", object(page, &["devices", "next", "counts"])),
@@ -287,7 +290,7 @@ fn change_schemas() -> [(&'static str, Json); 6] {
     let preview = json!({
         "matches": described(number(), "The number of matching devices."),
         "examples": described(list(text()), "With dry-run, up to five of them."),
-        "warnings": described(list(text()), "With dry-run, the conditions that leave out no device."),
+        "warnings": described(list(text()), "What needs attention, such as a secret that is not encrypted. With dry-run, also the conditions that leave out no device."),
     });
     let wide = json!({
         "changed": number(),
@@ -300,6 +303,7 @@ fn change_schemas() -> [(&'static str, Json); 6] {
         "changed": number(),
         "unchanged": number(),
         "rejected": list(object(json!({"line": number(), "name": text(), "reason": text()}), &[])),
+        "ignored_facts": described(number(), "The number of devices that keep other facts than those in the file."),
         "existing": list(text()),
         "notes": list(text()),
     });
@@ -307,7 +311,13 @@ fn change_schemas() -> [(&'static str, Json); 6] {
     [
         ("NewDevice", request(joined(&secret, device))),
         ("SecretRotation", request(joined(&secret, rotation))),
-        ("ValueEdits", described(edits, "Each member sets a key, and null removes it.")),
+        (
+            "ValueEdits",
+            described(
+                edits,
+                r#"Each member sets a key, and null removes it. {"$secret": VALUE} is a secret value."#,
+            ),
+        ),
         (
             "RegistryChange",
             object(joined(&preview, change), &["blocked", "password", "matches", "examples", "warnings"]),
@@ -319,7 +329,7 @@ fn change_schemas() -> [(&'static str, Json); 6] {
                 &["examples", "warnings", "changed", "unchanged", "rejected", "rejections"],
             ),
         ),
-        ("DeviceImport", object(import, &[])),
+        ("DeviceImport", object(import, &["ignored_facts"])),
     ]
 }
 

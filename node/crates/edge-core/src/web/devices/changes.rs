@@ -8,7 +8,7 @@ use banyan_registry::{
     apply::is_change,
     device::has_credentials,
     import::{self, NewDevice, Options},
-    secrets, values,
+    secret_values, secrets, values,
 };
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json, value::RawValue};
@@ -43,6 +43,7 @@ impl DevicesApi {
         options.columns = query.parsed("column", values::parse)?;
         options.encoding = query.one("encoding", import::parse_encoding)?;
         options.hash = query.one("hash", str::parse)?;
+        options.enrolls = query.flag("enroll")?;
         let mode = if query.flag("rotate")? { PutMode::ImportRotating } else { PutMode::Import };
         let is_dry_run = query.flag("dry-run")?;
         query.finish()?;
@@ -74,7 +75,12 @@ impl DevicesApi {
             device.removed_logins.extend((given.as_deref() == Some("") && !known.is_empty()).then_some(kind));
         }
         let token = secrets::new_token_login(&token.unwrap_or_default()).map_err(bad)?;
-        device.logins = v1::DeviceLogins { user, certificate: certificate.unwrap_or_default(), token };
+        device.logins = v1::DeviceLogins {
+            user,
+            certificate: certificate.unwrap_or_default(),
+            token,
+            ..Default::default()
+        };
         device.secret = secrets::parse(&password, &key_hex).map_err(bad)?;
         device.labels = labels.into_iter().map(|(key, value)| values::value(key, value)).collect();
         // A repeated request must not replace the secret that the first one has generated.
@@ -87,9 +93,22 @@ impl DevicesApi {
         let generated =
             (needs_secret && device.lacks_credentials()).then(secrets::generate).transpose().map_err(bad)?;
         device.secret = device.secret.or(generated.clone());
+        let has_none = device.lacks_credentials() && !existing.as_ref().is_some_and(has_credentials);
+        let warning = (has_none && device.protocol.is_some()).then(|| {
+            format!(
+                "the registry has no credential for {name}, and none was generated, because the device is blocked or has used one \
+                 from elsewhere; send a password, or POST devices/{name}/rotate"
+            )
+        });
         let is_blocked = existing.is_some_and(|record| record.is_blocked);
         device.keeps_block = device.secret.is_some() && (is_blocked || can_keep_block(&self.registry));
-        Ok(with_secret(name, &self.registry.add(device).await?, generated))
+        Ok(response(name, &self.registry.add(device).await?, generated, Vec::from_iter(warning)))
+    }
+
+    pub(super) async fn set(&self, name: &str, body: &[u8]) -> Outcome {
+        let edit = edit(body)?;
+        let warnings = secret_values::unencrypted(&edit.set);
+        Ok(response(name, &self.registry.set(name, edit).await?, None, warnings))
     }
 
     pub(super) async fn rotate(&self, name: &str, body: &[u8]) -> Outcome {
@@ -97,28 +116,39 @@ impl DevicesApi {
         let given = secrets::parse(&password, &key_hex).map_err(bad)?;
         let secret = given.clone().map_or_else(secrets::generate, Ok).map_err(bad)?;
         let result = self.registry.rotate(name, secret.clone(), now).await?;
-        Ok(with_secret(name, &result, given.is_none().then_some(secret)))
+        Ok(response(name, &result, given.is_none().then_some(secret), Vec::new()))
     }
 }
 
 /// Reads a JSON object in which null removes a key.
 pub(super) fn edit(body: &[u8]) -> Result<v1::EditValues, Failure> {
-    parse(body).map(edit_of)
+    edit_of(parse(body)?)
 }
 
-pub(super) fn edit_of(members: BTreeMap<String, Option<Box<RawValue>>>) -> v1::EditValues {
+pub(super) fn edit_of(members: BTreeMap<String, Option<Box<RawValue>>>) -> Result<v1::EditValues, Failure> {
     let mut edit = v1::EditValues::default();
     for (key, json) in members {
         match json {
-            Some(json) => edit.set.push(value(key, &json)),
+            Some(json) => edit.set.push(value(key, &json)?),
             None => edit.removed.push(key),
         }
     }
-    edit
+    Ok(edit)
 }
 
-pub(super) fn value(key: String, json: &RawValue) -> DeviceValue {
-    values::value(key, serde_json::from_str::<String>(json.get()).unwrap_or_else(|_| json.get().to_owned()))
+/// Reads a value, which is a secret if it has the form `{"$secret": VALUE}`.
+pub(super) fn value(key: String, json: &RawValue) -> Result<DeviceValue, Failure> {
+    let text = |json: &RawValue| {
+        serde_json::from_str::<String>(json.get()).unwrap_or_else(|_| json.get().to_owned())
+    };
+    let members = serde_json::from_str::<BTreeMap<String, &RawValue>>(json.get()).unwrap_or_default();
+    match members.get("$secret") {
+        None => Ok(values::value(key, text(json))),
+        Some(secret) if members.len() == 1 && secret.get() != "null" => {
+            Ok(secret_values::explicit(values::value(key, text(secret))))
+        }
+        Some(_) => Err(bad(format!("{key}: $secret must have a value, and be the only member"))),
+    }
 }
 
 /// Reads a JSON body, which may be empty.
@@ -138,13 +168,14 @@ pub(super) fn parse<T: DeserializeOwned + Default>(body: &[u8]) -> Result<T, Fai
 }
 
 pub(super) fn done(name: &str, result: &v1::RegistryResult) -> Outcome {
-    Ok(with_secret(name, result, None))
+    Ok(response(name, result, None, Vec::new()))
 }
 
-fn with_secret(
+pub(super) fn response(
     name: &str,
     result: &v1::RegistryResult,
     generated: Option<v1::DeviceSecret>,
+    warnings: Vec<String>,
 ) -> banyan_http::Response {
     let mut document = json!({ "name": name, "changed": is_change(result) });
     if !result.protocol.is_empty() {
@@ -152,6 +183,9 @@ fn with_secret(
     }
     if let Some(secret) = generated {
         document["password"] = Value::String(secret.password);
+    }
+    if !warnings.is_empty() {
+        document["warnings"] = warnings.into();
     }
     let mut response = json(&document);
     if result.status() == RegistryStatus::Created {

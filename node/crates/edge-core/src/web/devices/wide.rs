@@ -2,7 +2,7 @@
 
 use super::{
     DevicesApi, Failure, Outcome, bad,
-    changes::{done, edit_of, parse, value},
+    changes::{edit_of, parse, response, value},
     json,
     query::Query,
 };
@@ -11,7 +11,7 @@ use banyan_client::{
     registry::{RegistryError, Search},
 };
 use banyan_proto::v1;
-use banyan_registry::{Protocol, presets};
+use banyan_registry::{Protocol, presets, secret_values};
 use serde::Deserialize;
 use serde_json::{Value, json, value::RawValue};
 use std::collections::BTreeMap;
@@ -51,13 +51,16 @@ impl DevicesApi {
     pub(super) async fn put_preset(&self, name: &str, body: &[u8], query: Query) -> Outcome {
         let caution = Caution::of(query)?;
         let Preset { conditions, percent, values } = parse(body)?;
-        let values = values.into_iter().map(|(key, json)| value(key, &json)).collect();
+        let values = values.into_iter().map(|(key, json)| value(key, &json)).collect::<Result<_, _>>()?;
         let preset =
             v1::Preset { name: name.to_owned(), conditions, percent: percent.unwrap_or(100), values };
         let stored = find_preset(&self.registry, name).await?;
         match self.review_preset(&preset, stored.as_ref(), caution).await? {
             Some(preview) => Ok(json(&preview)),
-            None => done(name, &self.registry.put_preset(preset).await?),
+            None => {
+                let warnings = secret_values::warnings(&preset);
+                Ok(response(name, &self.registry.put_preset(preset).await?, None, warnings))
+            }
         }
     }
 
@@ -69,7 +72,7 @@ impl DevicesApi {
             has_conditions,
             conditions: conditions.unwrap_or_default(),
             percent,
-            values: Some(edit_of(values)),
+            values: Some(edit_of(values)?),
         };
         let stored = find_preset(&self.registry, name)
             .await?
@@ -77,7 +80,12 @@ impl DevicesApi {
         let preset = presets::edited(stored.clone(), edit.clone()).map_err(bad)?;
         match self.review_preset(&preset, Some(&stored), caution).await? {
             Some(preview) => Ok(json(&preview)),
-            None => done(name, &edit_preset(&self.registry, name, edit).await?),
+            None => Ok(response(
+                name,
+                &edit_preset(&self.registry, name, edit).await?,
+                None,
+                secret_values::warnings(&preset),
+            )),
         }
     }
 
@@ -113,6 +121,9 @@ impl DevicesApi {
         if let Some(preview) = &mut preview {
             preview["name"] = json!(preset.name);
             preview["changed"] = json!(false);
+            if let Some(warnings) = preview["warnings"].as_array_mut() {
+                warnings.extend(secret_values::warnings(preset).into_iter().map(Value::from));
+            }
         }
         Ok(preview)
     }

@@ -131,6 +131,9 @@ impl RequestRouter {
                     Response::Device(Box::new(v1::DeviceView { record: Some(record), ..Default::default() }))
                 })
             }
+            Query::Secrets(name) => {
+                self.secrets_of(shard, (&name, false), deadline).await?.map(Response::Secrets)
+            }
             Query::Search(search) => {
                 reads.searches.inc();
                 Some(Response::Devices(self.search_devices(shard, slot, search).await?))
@@ -169,6 +172,7 @@ impl RequestRouter {
             current,
             next,
             factory,
+            enrollment,
             sends_next,
             is_blocked,
             version,
@@ -178,13 +182,13 @@ impl RequestRouter {
         else {
             return Ok(None);
         };
-        let mut opened = [None, None, None];
-        for (sealed, opened) in [current, next, factory].into_iter().zip(&mut opened) {
+        let mut opened = [None, None, None, None];
+        for (sealed, opened) in [current, next, factory, enrollment].into_iter().zip(&mut opened) {
             if let Some(sealed) = sealed.filter(|_| !is_blocked) {
                 *opened = Some(self.device_secrets(deadline).await?.open(&name, sealed)?);
             }
         }
-        let [current, next, factory] = opened;
+        let [current, next, factory, enrollment] = opened;
         let account = v1::DeviceAccount {
             deleted_ms,
             name,
@@ -195,6 +199,7 @@ impl RequestRouter {
             current,
             next,
             factory,
+            enrollment,
             sends_next,
         };
         Ok(Some(Response::Account(Box::new(account))))
@@ -301,6 +306,7 @@ impl RequestRouter {
             event.last_ms = event.last_ms.saturating_add(clock_difference_ms).min(now_ms);
             event.edge.clone_from(&report.edge_name);
         }
+        self.mask_events(shard, &mut devices, deadline).await?;
         if report.is_last {
             devices.extend(state.lock().presence.stop_edge(report.edge, now_ms));
         }

@@ -24,6 +24,7 @@ use banyan_registry::{
     apply::{self, is_change, rejection},
     device, presets, records,
     search::CONTACT_PRECISION_MS,
+    secret_values, secrets,
 };
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
@@ -97,8 +98,12 @@ impl RequestRouter {
                 {
                     let why = "its secret was encrypted with another data key; add the device again";
                     operation.kind = Some(Operation::Decided(rejection(why)));
+                } else if !self.can_open_values(record, deadline).await? {
+                    let why = "its secret values were encrypted with another data key; add the device again";
+                    operation.kind = Some(Operation::Decided(rejection(why)));
                 }
             }
+            self.seal_values(shard, operation, deadline).await?;
         }
         let recorded = shard.recorded(id)?;
         self.seal_secrets(operations, deadline).await?;
@@ -139,6 +144,8 @@ impl RequestRouter {
                     let Some(record) = record else { continue };
                     result.desired = presets.desired(&record);
                     self.drop_outdated_results(shard, &record, &result.desired).await?;
+                    let opened = self.open_values(&presets, &record, &result.desired, deadline).await?;
+                    secret_values::unmask(&mut result.desired, &opened);
                     result.campaign_command =
                         self.command_for_session(shard, &record, session, deadline).await?;
                 }
@@ -148,6 +155,12 @@ impl RequestRouter {
                     self.leader_state(shard).lock().unchecked.entry(name.clone()).or_default();
                 }
                 _ => {
+                    if matches!(kind, Some(Operation::Put(put)) if !put.secrets.is_empty())
+                        && result.status() == RegistryStatus::Changed
+                        && !Protocol::stored(&result.protocol).is_managed()
+                    {
+                        self.leader_state(shard).lock().unchecked.entry(name.clone()).or_default();
+                    }
                     if matches!(kind, Some(Operation::Delete(_))) && is_change(result) {
                         self.leader_state(shard).lock().presence.forget(name);
                     }
@@ -183,15 +196,23 @@ impl RequestRouter {
         deadline: Instant,
     ) -> Result<(), Failure> {
         for v1::RegistryOperation { name, kind } in operations {
-            let secret = match kind {
-                Some(Operation::Put(put)) => put.secret.as_mut(),
-                Some(Operation::Rotate(rotate)) => rotate.secret.as_mut(),
-                _ => None,
+            let new = match kind {
+                Some(Operation::Put(put)) => {
+                    if put.enrollment.is_some() {
+                        put.secret = Some(secrets::plain(secrets::generate().map_err(Failure::Rejected)?));
+                    }
+                    [put.secret.as_mut(), put.enrollment.as_mut()]
+                }
+                Some(Operation::Rotate(rotate)) => [rotate.secret.as_mut(), None],
+                _ => continue,
             };
-            if let Some(v1::NewSecret { kind: Some(secret) }) = secret
-                && let new_secret::Kind::Plain(plain) = secret
-            {
-                *secret = new_secret::Kind::Sealed(self.device_secrets(deadline).await?.seal(name, plain)?);
+            for secret in new {
+                if let Some(v1::NewSecret { kind: Some(secret) }) = secret
+                    && let new_secret::Kind::Plain(plain) = secret
+                {
+                    *secret =
+                        new_secret::Kind::Sealed(self.device_secrets(deadline).await?.seal(name, plain)?);
+                }
             }
         }
         Ok(())

@@ -18,10 +18,11 @@ use crate::{
         reads, system,
     },
 };
-use banyan_broker::Slots;
-use banyan_edge_core::topics::Receipt;
-use banyan_model::envelope;
+use banyan_broker::{Slots, address};
+use banyan_edge_core::{cluster::desired, topics::Receipt};
+use banyan_model::{Entity, Scl, envelope};
 use banyan_proto::v1;
+use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
 use std::{
     collections::{HashMap, VecDeque},
@@ -48,6 +49,8 @@ pub(super) struct Outgoing {
     releases: VecDeque<(NonZeroU16, u64)>,
     /// Reads the messages that were in flight on the previous connection.
     resending: Option<BoxFuture<'static, Resent>>,
+    /// Fetches the secret values for the first unsent message.
+    completing: Option<BoxFuture<'static, Bytes>>,
     pub(super) reader: Option<Box<Reader>>,
     pub(super) deferred: Deferred,
     pub(super) memory: OutputMemory,
@@ -71,6 +74,7 @@ impl Outgoing {
             unsent_bytes: 0,
             releases: VecDeque::new(),
             resending: None,
+            completing: None,
             reader: None,
             deferred: Deferred::default(),
             memory: OutputMemory::Unused,
@@ -122,6 +126,7 @@ impl Session {
             let subscriptions: Vec<_> = self.subscriptions.all().cloned().collect();
             self.send_system_values(&subscriptions, false);
         }
+        self.add_secrets(context);
         has_progressed |= self.send_unsent();
         self.check_deferred(context);
         while self.link.wire.has_room()
@@ -166,6 +171,23 @@ impl Session {
         has_progressed
     }
 
+    /// Adds the secret values to the first unsent message, if it is the device's own document on `desired`.
+    fn add_secrets(&mut self, context: &mut Context<'_>) {
+        let Outgoing { unsent, unsent_bytes, completing, .. } = &mut self.outgoing;
+        let Some(Unsent { delivery: Delivery { message, .. }, .. }) = unsent.front_mut() else { return };
+        if !lacks_secrets(&self.cluster.scl, &self.entity, message) {
+            return;
+        }
+        let fetch = || {
+            let container = address::path(&message.instance.address);
+            desired::with_secrets(self.feed.feeds.client.clone(), &container, message.payload.clone())
+        };
+        let Poll::Ready(payload) = completing.get_or_insert_with(fetch).poll_unpin(context) else { return };
+        *completing = None;
+        *unsent_bytes = *unsent_bytes + payload.len() - message.payload.len();
+        *message = message.with_payload(payload);
+    }
+
     /// Releases the memory for large messages once they have been sent.
     pub(super) fn release_output_memory(&mut self) {
         let Outgoing { memory, unsent, reader, .. } = &mut self.outgoing;
@@ -206,6 +228,7 @@ impl Session {
         let unsent = Unsent { delivery, id, is_duplicate: false, save };
         if self.outgoing.unsent.is_empty()
             && save == 0
+            && !lacks_secrets(&self.cluster.scl, &self.entity, &unsent.delivery.message)
             && (id.is_none() || self.outgoing.window.may_send(unsent.delivery.qos))
             && self.outgoing.memory.reserve(&self.feed.inbox.memory, unsent.delivery.message.bytes())
         {
@@ -247,6 +270,7 @@ impl Session {
             let Outgoing { unsent, window, unsent_bytes, memory, .. } = &mut self.outgoing;
             let is_ready = |next: &mut Unsent| {
                 self.store.is_saved(next.save)
+                    && !lacks_secrets(&self.cluster.scl, &self.entity, &next.delivery.message)
                     && (next.id.is_none() || window.may_send(next.delivery.qos))
                     && memory.reserve(&self.feed.inbox.memory, next.delivery.message.bytes())
             };
@@ -431,6 +455,10 @@ impl Session {
             self.outgoing.queue(Unsent { delivery, id: None, is_duplicate: false, save: 0 });
         }
     }
+}
+
+fn lacks_secrets(scl: &Scl, entity: &Entity, message: &Message) -> bool {
+    desired::lacks_secrets(scl, entity, || address::path(&message.instance.address), &message.payload)
 }
 
 fn confirm(waiting: Option<oneshot::Sender<Receipt>>, receipt: Receipt) {
