@@ -174,8 +174,8 @@ pub enum LaterFeature {
     /// Readings types with converted readings or with rules for times, and the searchStrings of MQTT messages.
     ImportedMessages,
     /// The histories of devices, edits of presets, LwM2M wildcards in presets, and the registry's rules for imported facts,
-    /// outdated results, removed logins and blocks that outlast a new secret. Also the results of campaigns, and their encrypted
-    /// arguments.
+    /// outdated results, removed logins and blocks that outlast a new secret. Also secret values, enrollment, the results of
+    /// campaigns, and their encrypted arguments.
     FleetOperations,
 }
 

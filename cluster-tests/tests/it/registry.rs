@@ -2,6 +2,7 @@
 
 mod api;
 mod campaigns;
+mod commands;
 mod enrollment;
 mod failures;
 mod import;

@@ -113,6 +113,15 @@ async fn until_in_sync(site: &Installation, device: &str) {
     .await;
 }
 
+/// Waits until the only device of the campaign has this state.
+async fn until_campaign(site: &Installation, state: &str) {
+    eventually(TIMEOUT, async || match ctl_json(site, "campaign show update") {
+        shown if shown[state] == 1 => Ok(()),
+        shown => Err(shown.to_string()),
+    })
+    .await;
+}
+
 /// Each application receives its document, and reports it back.
 async fn check_applications(site: &Installation) {
     let edge = &site.edges[1];
@@ -233,7 +242,13 @@ fn a_secret_reaches_its_devices_and_appears_nowhere_else() {
         let mut recorded = recorder.get("api/requests?below=/m2m/applications/app/containers/", "").await;
         let scenario = async {
             configure(&site).await;
-            check("the trace", check_tr069(&site).await.as_bytes(), CONTROL);
+            let arguments = format!("url=http://files.invalid/{CONTROL} password={}", secret("download"));
+            site.ctl(&format!("campaign start update --where name=box --command download {arguments}"));
+            until_campaign(&site, "pending").await;
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            let trace = check_tr069(&site).await;
+            check("the trace", trace.as_bytes(), CONTROL);
+            until_campaign(&site, "running").await;
             check_applications(&site).await;
         };
         let recording = eventually(LIMIT, async || {
@@ -258,6 +273,7 @@ fn a_secret_reaches_its_devices_and_appears_nowhere_else() {
             "devices/app",
             "audit",
             "scls/box/mgmtObjs/ppp",
+            "scls/mgmtObjs/update",
         ] {
             check(path, viewer.get(&format!("scl/m2m/{path}"), "/m2m").await.as_bytes(), CONTROL);
         }

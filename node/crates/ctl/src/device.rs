@@ -26,7 +26,7 @@ use banyan_model::{
 };
 use banyan_program::clock;
 use banyan_proto::v1::{ClientSelector, DeviceView, RefusedDevice};
-use banyan_registry::Protocol;
+use banyan_registry::{Protocol, commands};
 use clap::{Args, Subcommand};
 use list::List;
 use serde::Serialize;
@@ -324,6 +324,7 @@ async fn execute(run: Run, output: Output) -> Result<(), CtlError> {
     let tree = Tree::open(&run.node).await?;
     let command = mgmt_objs(&run.scl).child(run.command.as_str());
     let body = arguments(&run.arguments)?;
+    create_on_demand(&tree, &run.scl, &run.command).await?;
     let started = tree.ask(Method::Execute, &command.child("execEnable"), body).await?;
     let started = started.ok_or_else(|| missing(&command))?;
     let instance =
@@ -353,6 +354,19 @@ async fn execute(run: Run, output: Output) -> Result<(), CtlError> {
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Creates a built-in command that a TR-069 device gets only when it is needed.
+async fn create_on_demand(tree: &Tree, scl: &str, name: &str) -> Result<(), CtlError> {
+    let Some(command) = commands::resource(&commands::TR069, name, &tree.scl, scl) else { return Ok(()) };
+    let collection = mgmt_objs(scl);
+    let device = tree.retrieve(&collection.parent().unwrap_or_default()).await?;
+    let is_tr069 =
+        device.is_some_and(|device| device.text("mgmtProtocolType").is_some_and(|kind| kind.contains("069")));
+    if is_tr069 && tree.retrieve(&collection.child(name)).await?.is_none() {
+        tree.ask(Method::Create, &collection, Body::Representation(command)).await?;
+    }
+    Ok(())
 }
 
 impl CommandRow {

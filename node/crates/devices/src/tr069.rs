@@ -9,6 +9,7 @@
 //! the device.
 
 pub(crate) mod datagrams;
+pub(crate) mod reads;
 mod report;
 
 use crate::{
@@ -154,9 +155,13 @@ impl Devices {
             Change { number: NEW_PASSWORD, parameters, deleted: None }
         });
         let is_notifying = !is_new && memory.as_ref().is_some_and(|memory| memory.is_notifying);
+        let mut reads = reads::Reads::default();
         let plan = SessionPlan {
             mapping: Arc::clone(&self.mapping),
-            commands: commands::of_session(&state.commands),
+            commands: commands::of_session(&state.commands)
+                .into_iter()
+                .filter_map(|command| reads.take(command))
+                .collect(),
             changes: self
                 .credentials(&device, inform, is_new_password)
                 .await
@@ -182,7 +187,8 @@ impl Devices {
         let (session, reply) = Session::begin(envelope, inform, plan, now());
         let is_woken = inform.events.iter().any(|event| event.code == "6 CONNECTION REQUEST");
         let presets = PresetRound::new(Protocol::Tr069, describes || is_woken);
-        let mut new = NewSession { device: device.clone(), proof, session, state, describes, trace, presets };
+        let mut new =
+            NewSession { device: device.clone(), proof, session, state, describes, trace, presets, reads };
         new.trace.add_sent(&reply);
         // The response acknowledges the events, so their outcomes must be stored first.
         let outcomes = new.session.take_outcomes();
@@ -300,8 +306,10 @@ impl Devices {
     }
 
     async fn continue_session(&self, scl: &Scl, mut open: OpenSession, mut step: Step) -> Response {
+        let mut of_reads = Vec::new();
         loop {
-            let outcomes = open.presets.take_outcomes(open.session.take_outcomes());
+            let mut outcomes = open.presets.take_outcomes(open.session.take_outcomes());
+            outcomes.append(&mut of_reads);
             if let Err(why) = self.results.store_outcomes(scl, &open.device, &mut open.state, outcomes).await
             {
                 // Without an acknowledgment, the device reports the result again in its next session.
@@ -334,12 +342,28 @@ impl Devices {
                         Err(tables) => internal::list_instances(&mut open.session, tables),
                     }
                 }
-                Step::End => {
-                    let command = open.presets.command.take();
-                    match command.and_then(|command| commands::add(&mut open.state.commands, command)) {
-                        Some(command) => internal::send_command(&mut open.session, command),
+                Step::End if let Some(command) = open.presets.command.take() => {
+                    let command = commands::add(&mut open.state.commands, command)
+                        .and_then(|command| open.reads.take(command));
+                    command.map_or(Step::End, |command| internal::send_command(&mut open.session, command))
+                }
+                Step::End if let Some(objects) = open.reads.start() => {
+                    match internal::read_objects(&mut open.session, objects) {
+                        Some(step) => step,
+                        // The reads stay queued for the session after the restart.
                         None => return self.end_session(scl, open).await,
                     }
+                }
+                Step::End => {
+                    of_reads = open
+                        .presets
+                        .secrets()
+                        .map(|secrets| open.reads.finish(&open.session, &secrets))
+                        .unwrap_or_default();
+                    if of_reads.is_empty() {
+                        return self.end_session(scl, open).await;
+                    }
+                    Step::End
                 }
             }
         }

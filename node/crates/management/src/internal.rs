@@ -21,6 +21,11 @@ pub fn send_command(session: &mut Session, command: Command) -> Step {
     session.send_command(command)
 }
 
+/// Continues a session after [`Step::End`] with the queries for the parameters of these objects; `None` if the device is restarting.
+pub fn read_objects(session: &mut Session, objects: Vec<String>) -> Option<Step> {
+    session.read_objects(objects)
+}
+
 /// Adds a command to the work of an OMA DM session.
 pub fn add_command(work: &mut Work, command: Command) {
     work.add_command(command);

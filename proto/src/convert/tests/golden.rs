@@ -491,7 +491,9 @@ fn the_directory_holds_exactly_the_golden_files() {
             "registry.login",
             "registry.notice",
             "registry.presets",
+            "registry.result",
             "registry.secret",
+            "registry.tally",
         ]
         .map(str::to_owned),
     );

@@ -1,4 +1,4 @@
-/** Campaigns: one command executed on every device in a group (docs/device-management.md). */
+/** Campaigns: one command executed on many devices (docs/campaigns.md). */
 import { type Fault, fault } from "./command";
 import type { Attributes, Resource } from "./resource";
 
@@ -17,6 +17,8 @@ export interface Progress {
   skipped: number;
   /** Devices that are executing the command or have yet to fetch it. */
   running: number;
+  /** Devices that wait for the command; undefined unless the campaign has a result for each device. */
+  pending?: number;
   end: string;
   /** The reason why the campaign is blocked; empty if it is not. */
   why: string;
@@ -44,6 +46,7 @@ export function progress(attributes: Attributes): Progress {
     unreached,
     skipped,
     running: begun - succeeded - failed - unreached - skipped - waiting,
+    pending: text("pending") ? count("pending") : undefined,
     end: text("end"),
     why: text("why"),
     failures: elements(attributes, "failure").map(failure),

@@ -30,6 +30,8 @@ export interface DeviceRecord extends DeviceSummary {
   history: DeviceEvent[];
   /** The events that need attention. */
   problems: DeviceEvent[];
+  /** Absent if no campaign concerns the device. */
+  campaigns?: { campaign: string; state: string; fault: string; since: string | null }[];
 }
 
 /** All occurrences of one event. `source` and `edge` belong to the last one. */

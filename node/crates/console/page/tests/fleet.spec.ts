@@ -212,4 +212,8 @@ test("a campaign links its selector to the matching devices", async ({ page }) =
   await page.getByRole("link", { name: 'street="Mill Lane" name=cpe-*' }).click();
   await expect(rows(page)).toContainText(["cpe-1"]);
   await expect(rows(page)).toHaveCount(1);
+  await page.goBack();
+  await page.getByRole("link", { name: "List the pending devices" }).click();
+  await page.getByRole("link", { name: "cpe-1" }).click();
+  await expect(page.getByRole("table", { name: "Campaigns" })).toContainText(/mill-lane\s*pending/);
 });

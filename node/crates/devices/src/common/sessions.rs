@@ -5,6 +5,7 @@
 //! used only if the operator has declared that there is no proxy (decision 61).
 
 use super::{login::SessionCredential, presets::PresetRound, trace::Trace};
+use crate::tr069::reads::Reads;
 use banyan_management::{
     common::DeviceId,
     cwmp::{NAMES_MAX, Session},
@@ -88,6 +89,7 @@ pub(crate) struct OpenSession {
     pub(crate) describes: bool,
     pub(crate) trace: Trace,
     pub(crate) presets: PresetRound,
+    pub(crate) reads: Reads,
     last_used: Instant,
 }
 
@@ -100,6 +102,7 @@ pub(crate) struct NewSession {
     pub(crate) describes: bool,
     pub(crate) trace: Trace,
     pub(crate) presets: PresetRound,
+    pub(crate) reads: Reads,
 }
 
 impl Sessions {
@@ -118,7 +121,8 @@ impl Sessions {
             return None;
         }
         let number = rand::random();
-        let NewSession { device, proof, session, state: device_state, describes, trace, presets } = new;
+        let NewSession { device, proof, session, state: device_state, describes, trace, presets, reads } =
+            new;
         let last_used = Instant::now();
         state.add(OpenSession {
             number,
@@ -130,6 +134,7 @@ impl Sessions {
             describes,
             trace,
             presets,
+            reads,
             last_used,
         });
         Some(format!("{COOKIE}={number:016x}; Path=/; HttpOnly"))
@@ -300,6 +305,7 @@ mod tests {
             describes: false,
             trace,
             presets: PresetRound::new(banyan_registry::Protocol::Tr069, false),
+            reads: Reads::default(),
         }
     }
 

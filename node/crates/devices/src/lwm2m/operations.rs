@@ -13,12 +13,12 @@ use banyan_management::{
     common::Fault,
     lwm2m::{Decoded, Entry, Format, ResourcePath},
 };
-use banyan_registry::profile::{PATHS_MAX, attribute};
+use banyan_registry::{
+    commands::RESULT_BYTES_MAX,
+    profile::{PATHS_MAX, attribute},
+};
 use serde_json::{Map, Value as Json};
 use std::ops::RangeInclusive;
-
-/// Maximum size of a command's result.
-const RESULT_BYTES_MAX: usize = 48 << 10;
 
 /// An operation with valid arguments.
 pub(super) enum Operation {

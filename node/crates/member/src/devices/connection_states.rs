@@ -3,25 +3,27 @@
 //!
 //! Once every edge that runs has reported, the leader compares each labeled device with its last message.
 
-use super::histories::CONNECTION;
+use super::{histories::CONNECTION, topics::DeviceTopics};
 use crate::{
     clock,
     request::RequestRouter,
     subtree::{ShardError, ShardHandle},
 };
-use banyan_model::{TreeView, tree::Tree};
 use banyan_proto::{
     release::LaterFeature,
     v1::{self, DeviceEventCause},
 };
 use banyan_registry::{Protocol, device, history};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use serde_json::Value;
 use std::time::Instant;
 
 /// Number of devices that one round reads.
 const DEVICES_MAX: usize = 1_024;
+const CONCURRENCY_MAX: usize = 16;
 const DETAIL: &str = "noticed after a change of the shard's leader";
 
-pub(super) fn correct(router: &RequestRouter, shard: &ShardHandle) -> Result<(), ShardError> {
+pub(super) async fn correct(router: &RequestRouter, shard: &ShardHandle) -> Result<(), ShardError> {
     let state = router.leader_state(shard);
     let cursor = {
         let state = state.lock();
@@ -30,20 +32,12 @@ pub(super) fn correct(router: &RequestRouter, shard: &ShardHandle) -> Result<(),
     let Some(after) = cursor.filter(|_| shard.group().uses_later(LaterFeature::FleetOperations)) else {
         return Ok(());
     };
-    let (records, next) = shard.peek_records(|view| history::published_devices(view, &after, DEVICES_MAX))?;
+    let (mut records, next) =
+        shard.peek_records(|view| history::published_devices(view, &after, DEVICES_MAX))?;
     // Only an MQTT device has a connection that its edge reports to every new leader.
-    for record in records.iter().filter(|record| Protocol::stored(&record.protocol) == Protocol::Mqtt) {
-        let published = shard.peek_records(|view| published_state(&Tree::new(view, shard.scl()), record))?;
-        let now_ms = clock::now().0;
-        let state = &mut *state.lock();
-        let (is_online, _) = state.presence.of(record, now_ms);
-        if published == Some(!is_online) {
-            let cause = if is_online { DeviceEventCause::Connected } else { DeviceEventCause::Disconnected };
-            state
-                .histories
-                .add_unpublished(&record.name, vec![history::event(cause, DETAIL, String::new(), now_ms)]);
-        }
-    }
+    records.retain(|record| Protocol::stored(&record.protocol) == Protocol::Mqtt);
+    let comparisons = stream::iter(records).map(|record| compare(router, shard, record));
+    comparisons.buffer_unordered(CONCURRENCY_MAX).try_collect::<()>().await?;
     // A new term starts again from the first device.
     let compared_until = &mut state.lock().compared_until;
     if *compared_until == Some(after) {
@@ -52,16 +46,24 @@ pub(super) fn correct(router: &RequestRouter, shard: &ShardHandle) -> Result<(),
     Ok(())
 }
 
-/// Returns `online` of the last message on a device's topic.
-fn published_state<V: TreeView>(
-    tree: &Tree<'_, V>,
-    record: &v1::DeviceRecord,
-) -> Result<Option<bool>, V::Error> {
-    let container = device::path(record).child("containers").child(CONNECTION);
-    let Some(instances) = tree.instances(&container)? else { return Ok(None) };
-    let online = |instance| {
-        let message = banyan_broker::search::message(String::new(), instance, clock::now());
-        serde_json::from_slice::<serde_json::Value>(&message.payload).ok()?["online"].as_bool()
-    };
-    Ok(tree.instance(&container, instances.latest)?.and_then(online))
+async fn compare(
+    router: &RequestRouter,
+    shard: &ShardHandle,
+    record: v1::DeviceRecord,
+) -> Result<(), ShardError> {
+    // An application is usually in another shard than its record.
+    let latest = DeviceTopics { router, shard, path: device::path(&record) }.latest(CONNECTION).await?;
+    let published =
+        latest.and_then(|(_, message)| serde_json::from_slice::<Value>(&message).ok()?["online"].as_bool());
+    let now_ms = clock::now().0;
+    let state = router.leader_state(shard);
+    let mut state = state.lock();
+    let (is_online, _) = state.presence.of(&record, now_ms);
+    if published == Some(!is_online) && state.presence.has_heard_all_edges(Instant::now()) {
+        let cause = if is_online { DeviceEventCause::Connected } else { DeviceEventCause::Disconnected };
+        state
+            .histories
+            .add_unpublished(&record.name, vec![history::event(cause, DETAIL, String::new(), now_ms)]);
+    }
+    Ok(())
 }

@@ -51,7 +51,7 @@ async fn round(router: &RequestRouter, edges: &Edges, shard: ShardHandle) {
         campaign::observe_attempts(router, edges, &shard).await,
         campaign::forget_deleted(router, &shard).await,
         histories::store(router, &shard).await,
-        connection_states::correct(router, &shard).map_err(RegistryFailure::from),
+        connection_states::correct(router, &shard).await.map_err(RegistryFailure::from),
         histories::publish(router, &shard).await,
     ];
     for error in results.into_iter().filter_map(Result::err) {

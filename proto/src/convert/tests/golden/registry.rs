@@ -18,6 +18,22 @@ fn registry_records_are_written_byte_for_byte() {
         count: 2,
     };
     message("registry.history", &v1::DeviceHistory { created_ms: AT.0 - 2, events: vec![event] });
+    let result = v1::CampaignResult {
+        campaign: "firmware-2".to_owned(),
+        state: v1::CampaignState::Failed.into(),
+        device_created_ms: AT.0 - 2,
+        command: "download".to_owned(),
+        attempt: 3,
+        failures: 2,
+        round: 1,
+        fault: "9010".to_owned(),
+        at_ms: AT.0,
+    };
+    message("registry.result", &result);
+    message(
+        "registry.tally",
+        &v1::CampaignTally { running: -1, succeeded: 2, failed: 3, skipped: 4, changes: 5 },
+    );
     message(
         "registry.secret",
         &v1::DeviceSecret { password: "text".to_owned(), key: DIGEST, hash: String::new() },
@@ -92,6 +108,7 @@ fn device() -> v1::DeviceRecord {
         reported_texts: Vec::new(),
         secrets: Vec::new(),
         enrollment: None,
+        connects_rarely: false,
     }
 }
 

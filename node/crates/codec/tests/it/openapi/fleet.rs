@@ -211,6 +211,12 @@ pub(super) fn schemas() -> Vec<(&'static str, Json)> {
 }
 
 fn device_schemas() -> [(&'static str, Json); 4] {
+    let campaign = json!({
+        "campaign": text(),
+        "state": {"type": "string", "enum": ["pending", "running", "succeeded", "failed", "up-to-date", "skipped"]},
+        "fault": text(),
+        "since": nullable(time()),
+    });
     let summary = json!({
         "name": text(),
         "protocol": protocol(),
@@ -222,6 +228,7 @@ fn device_schemas() -> [(&'static str, Json); 4] {
         "firmware": text(),
         "hardware": text(),
         "serial": text(),
+        "campaigns": described(list(object(campaign, &[])), "In a list, only those that the selector names. Absent if there are none."),
     });
     let desired = json!({
         "preset": described(nullable(text()), "Null for the device's own values."),
@@ -264,9 +271,12 @@ fn device_schemas() -> [(&'static str, Json); 4] {
         "incomplete": described(flag(), "True if a shard's leader is new, so that online devices may appear offline."),
     });
     [
-        ("DeviceDetails", object(joined(&summary, details), &["reported", "history", "problems", "secrets"])),
+        (
+            "DeviceDetails",
+            object(joined(&summary, details), &["reported", "history", "problems", "secrets", "campaigns"]),
+        ),
         ("DeviceEvent", object(event, &[])),
-        ("DeviceSummary", object(summary, &[])),
+        ("DeviceSummary", object(summary, &["campaigns"])),
         ("DevicePage", object(page, &["devices", "next", "counts"])),
     ]
 }

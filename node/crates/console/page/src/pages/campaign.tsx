@@ -31,7 +31,7 @@ export function Campaign({ scl, session, route: { path } }: View) {
     );
   }
   const { attributes } = data.resource;
-  const { devices, succeeded, failed, unreached, skipped, running, end, failures } = data.progress;
+  const { devices, succeeded, failed, unreached, skipped, running, pending, end, failures } = data.progress;
   const isPaused = element(attributes, "state") === "paused";
   const turn = () => {
     // An UPDATE removes the elements that it omits, so send all of them. The eTag guards against concurrent changes.
@@ -59,7 +59,7 @@ export function Campaign({ scl, session, route: { path } }: View) {
       <Standing campaign={attributes} progress={data.progress} />
       <Bar of={data.progress} />
       <dl class="figures">
-        {Object.entries({ Devices: devices, Succeeded: succeeded, Failed: failed, "Not reached": unreached, ...(skipped ? { Skipped: skipped } : {}), Running: running }).map(([name, number]) => (
+        {Object.entries({ Devices: devices, Succeeded: succeeded, Failed: failed, ...(pending === undefined ? { "Not reached": unreached } : { Pending: pending }), ...(skipped ? { Skipped: skipped } : {}), Running: running }).map(([name, number]) => (
           <div key={name} class={name === "Failed" && number ? "bad" : undefined}>
             <dt>{name}</dt>
             <dd>{count(number)}</dd>
@@ -74,6 +74,15 @@ export function Campaign({ scl, session, route: { path } }: View) {
           </div>
         )}
       </dl>
+      {pending !== undefined && (
+        <p class="actions">
+          {["failed", "running", "pending"].map(state => (
+            <a key={state} href={to("devices", "", { find: quoted(`campaign:${name}=${state}`) })}>
+              List the {state} devices
+            </a>
+          ))}
+        </p>
+      )}
       {!!failures.length && (
         <>
           <h2>Recent failures</h2>
@@ -145,7 +154,7 @@ function Standing({ campaign, progress }: { campaign: Attributes; progress: Prog
   const now = state(campaign, progress);
   const [kind, text] = {
     finished: [failed ? "" : "good", `Finished: ${count(succeeded)} of ${many(devices, "device")} succeeded.`],
-    stopped: ["bad", `Stopped: ${count(failed)} of ${many(succeeded + failed, "device")} failed. The remaining devices will not receive the command.`],
+    stopped: ["bad", `Stopped: ${count(failed)} of ${many(succeeded + failed, "device")} failed. The remaining devices will not receive the command${progress.pending === undefined ? "" : " until you resume or retry the campaign with banyan ctl"}.`],
     stuck: ["bad", `Stuck: ${why}.`],
     paused: ["", "Paused: no more devices will receive the command."],
     running: ["", waits ? `The next stage starts when the first ${many(stage, "device has", "devices have")} finished.` : "Running."],

@@ -11,6 +11,7 @@ import type { DeviceRecord } from "../registry";
 import { type Resource, children } from "../resource";
 import { to } from "../route";
 import { useEdges } from "../traffic";
+import { CampaignStates } from "./device-campaigns";
 import { Connections } from "./device-connections";
 import { History, Problems } from "./device-history";
 import { BlockButton, Changes, DesiredState, RecordRows, Rows, Values, facts, useRecord } from "./device-record";
@@ -82,6 +83,7 @@ export function Device({ scl, session, route: { path } }: View) {
         <>
           {record.protocol === "mqtt" && <Connections of={record} scl={scl} />}
           <DesiredState of={record} />
+          <CampaignStates of={record} base={scl.base} />
           <History of={record} />
           <Changes of={record} scl={scl} />
         </>

@@ -115,6 +115,14 @@ impl Session {
         self.next()
     }
 
+    pub(crate) fn read_objects(&mut self, objects: Vec<String>) -> Option<Step> {
+        if self.has_restarted || self.messages > MESSAGES_MAX {
+            return None;
+        }
+        self.questions.extend(objects.into_iter().map(|object| PendingRpc::Names(object, Selection::All)));
+        Some(self.next())
+    }
+
     pub(crate) fn instances(&self, table: &str) -> Option<Option<&[String]>> {
         self.findings.instances.get(table).map(Option::as_deref)
     }

@@ -11,8 +11,8 @@ use crate::{
     subtree::{ShardError, ShardHandle},
 };
 use banyan_model::{
-    Body, Entity, Execution, Method, Operation, Path, Refusal, Representation, RequestId, RequestPrimitive,
-    ResourceType, StatusCode, Value, command_values,
+    Body, Entity, Execution, Method, Operation, Path, Refusal, RequestId, RequestPrimitive, StatusCode,
+    Value, command_values,
     primitive::Conditions,
     query::{DEVICE_INFO, DeviceState},
     record::Resource,
@@ -129,7 +129,7 @@ impl RequestRouter {
         let Some((rollout, stored)) = due else { return Ok(None) };
         let running = attempt::start(rollout, record, stored.as_ref());
         let instance = attempt::instance(rollout.id(), name, &running);
-        let result = match self.create_instance(shard, rollout, name, &instance, deadline).await? {
+        let result = match self.create_instance(shard, rollout, record, &instance, deadline).await? {
             Ok(()) => running,
             Err(refusal) => {
                 attempt::failed(rollout, &running, &format!("{:?} {}", refusal.status, refusal.info))
@@ -149,13 +149,14 @@ impl RequestRouter {
         &self,
         shard: &ShardHandle,
         rollout: &Rollout,
-        device: &str,
+        record: &v1::DeviceRecord,
         path: &Path,
         deadline: Instant,
     ) -> Result<Result<(), Refusal>, Failure> {
         let scl = shard.scl();
+        let device = record.name.as_str();
         let settings = &rollout.settings;
-        self.create_built_in_command(shard, device, &settings.command, deadline).await?;
+        self.create_built_in_command(shard, record, &settings.command, deadline).await?;
         let arguments = match self.reseal(&settings.arguments, &scl.base, Some(device), deadline).await {
             Ok(arguments) => arguments,
             Err(Failure::Rejected(why)) => return Ok(Err(Refusal::new(StatusCode::BadRequest, why))),
@@ -183,28 +184,25 @@ impl RequestRouter {
         })
     }
 
-    /// Creates a command that a device would get only at the end of its first session.
+    /// Creates a command that a device gets on demand, or only at the end of its first session.
     async fn create_built_in_command(
         &self,
         shard: &ShardHandle,
-        device: &str,
+        record: &v1::DeviceRecord,
         name: &str,
         deadline: Instant,
     ) -> Result<(), ShardError> {
-        let Some((_, cmd_type)) = commands::COMMON.iter().find(|(known, _)| *known == name) else {
-            return Ok(());
-        };
+        let device = record.name.as_str();
         let exists = |name| shard.resource(&attempt::command(device, name)).map(|found| found.is_some());
-        if exists(name)? || exists(DEVICE_INFO)? {
+        let command = match commands::resource(&commands::COMMON, name, shard.scl(), device) {
+            Some(common) => (!exists(DEVICE_INFO)?).then_some(common),
+            None => commands::resource(&commands::TR069, name, shard.scl(), device)
+                .filter(|_| Protocol::stored(&record.protocol) == Protocol::Tr069),
+        };
+        let Some(command) = command else { return Ok(()) };
+        if exists(name)? {
             return Ok(());
         }
-        let mut command = Representation::new(ResourceType::MgmtCmd);
-        command.set("id", Value::Text(name.to_owned()));
-        command.set("cmdType", Value::Text((*cmd_type).to_owned()));
-        command.set(
-            "execEnable",
-            Value::Text(shard.scl().address(&attempt::command(device, name).child("execEnable"))),
-        );
         let collection = Protocol::Tr069.path(device).child("mgmtObjs");
         let request = RequestPrimitive::new(Method::Create, collection, Entity(shard.scl().base.clone()));
         let request = RequestPrimitive { body: Body::Representation(command), ..request };
