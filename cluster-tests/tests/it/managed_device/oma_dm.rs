@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use banyan_testkit::wait::eventually;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use cluster_tests::body::element;
 use cluster_tests::cluster::Config;
@@ -93,6 +94,34 @@ fn a_device_receives_a_secret_once_and_its_mirror_leaves_it_out() {
             let reply = expect("its leaves", 200, application.retrieve("/m2m/scls/a/mgmtObjs/wifi").await);
             assert_eq!(element(reply.text(), "SSID"), None, "{}", reply.text());
         }
+    });
+}
+
+#[test]
+#[ignore = "gate"]
+fn a_device_gets_the_command_of_a_campaign_in_its_first_session() {
+    waiting(Duration::from_secs(120), || async {
+        let (cluster, edge, _) = start_for_device("a").await;
+        let ctl = async |command: &str| cluster.ctl(&command.split(' ').collect::<Vec<_>>(), 0).await;
+        let until_shown = async |wanted: &str| {
+            eventually(Duration::from_secs(45), async || match ctl("campaign show c").await? {
+                shown if shown.contains(wanted) => Ok(()),
+                shown => Err(shown),
+            })
+            .await;
+        };
+        ctl("campaign start c --where name=a --command reboot").await.unwrap();
+        until_shown("1 pending").await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        for expected in [1, 0] {
+            let commands = session(&edge, "open sesame", &[]).await;
+            assert_eq!(
+                commands.iter().filter(|command| command.starts_with("Exec")).count(),
+                expected,
+                "{commands:?}"
+            );
+        }
+        until_shown("finished\n1 of 1 devices: 1 succeeded").await;
     });
 }
 

@@ -18,15 +18,35 @@ const DEVICES: usize = 12;
 const LOGIN: &str = "sixteen-byte-key";
 const PASSWORD: &str = "firmware-Zq81-password";
 
+async fn connect(device: &CwmpBox) -> Result<(), String> {
+    let mut events = vec!["2 PERIODIC".into()];
+    while !events.is_empty() {
+        device.session(events).await.map_err(|error| error.to_string())?;
+        events = device.act().await;
+    }
+    Ok(())
+}
+
+/// Lets `box-0` connect until it has these states in its campaigns, in any order.
+async fn until_campaigns_of(site: &Installation, device: &CwmpBox, expected: &[&str]) {
+    eventually(TIMEOUT, async || {
+        connect(device).await?;
+        let shown = ctl_json(site, "device show box-0");
+        let state =
+            |one: &Value| format!("{} {}", one["campaign"].as_str().unwrap(), one["state"].as_str().unwrap());
+        let states: Vec<String> = shown["campaigns"].as_array().into_iter().flatten().map(state).collect();
+        let matches =
+            states.len() == expected.len() && states.iter().all(|state| expected.contains(&state.as_str()));
+        if matches { Ok(()) } else { Err(format!("{states:?}")) }
+    })
+    .await;
+}
+
 /// Lets every device connect until the campaign has these values.
 async fn connect_until(site: &Installation, devices: &[CwmpBox], expected: Value) {
     eventually(TIMEOUT, async || {
         for device in devices {
-            let mut events = vec!["2 PERIODIC".into()];
-            while !events.is_empty() {
-                device.session(events).await.map_err(|error| error.to_string())?;
-                events = device.act().await;
-            }
+            connect(device).await?;
         }
         let shown = ctl_json(site, "campaign show update");
         let matches = expected.as_object().unwrap().iter().all(|(key, value)| shown[key] == *value);
@@ -131,6 +151,19 @@ fn the_failed_devices_of_a_stopped_campaign_are_listed_and_retried() {
             "{}",
             stored.text()
         );
+
+        // A new leader deletes the results of deleted campaigns, and only those.
+        site.ctl("campaign start other --where name=box-0 --command reboot");
+        until_campaigns_of(&site, &devices[0], &["update succeeded", "other succeeded"]).await;
+        site.ctl("campaign pause other");
+        eventually(TIMEOUT, async || match site.try_banyan("ctl campaign delete other") {
+            output if output.status.success() => Ok(()),
+            output => Err(format!("{output:?}")),
+        })
+        .await;
+        site.stop_cluster(Signal::Terminate).await;
+        site.start_cluster().await;
+        until_campaigns_of(&site, &devices[0], &["update succeeded"]).await;
         assert!(site.cluster_services().all(|service| !service.log().contains(PASSWORD)));
     });
 }

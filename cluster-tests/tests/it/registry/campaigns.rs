@@ -61,6 +61,7 @@ async fn names_where(cluster: &Cluster, condition: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "gate"]
 fn a_campaign_waits_for_a_device_and_checks_its_version_when_it_comes() {
     beside(LIMIT, || async {
         let cluster = cluster(config(1)).await;
@@ -73,6 +74,10 @@ fn a_campaign_waits_for_a_device_and_checks_its_version_when_it_comes() {
         start(&cluster, &files, "c", "--where firmware!=3.0 --stages 100 --at-once 1").await;
         assert_eq!(names_where(&cluster, "campaign:c=pending").await, names);
 
+        // The restart ends this session, so the download stays queued while the device gets newer firmware.
+        ctl(&cluster, "device run updated reboot --no-wait").await;
+        updated.session(["2 PERIODIC"]).await.expect("a session");
+        assert_eq!(names_where(&cluster, "campaign:c=running").await, ["updated"]);
         updated.change("Device.DeviceInfo.SoftwareVersion", "3.0");
         contact(&updated).await;
         contact(&sleeps).await;
@@ -202,6 +207,9 @@ fn a_campaign_reaches_each_sleeping_device_at_its_first_contact_while_leaders_an
         });
         day.await;
         let first_stage = until_campaign(&cluster, "c", json!({ "succeeded": 0 })).await;
+        // The split separates running devices from their tally.
+        ctl(&cluster, &format!("shard split {} --wait-s 60", cluster.shard("/m2m/scls/box-00002").await))
+            .await;
         let mut received = 0_usize;
         for device in &devices {
             let events = device.act().await;
