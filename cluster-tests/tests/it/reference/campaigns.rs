@@ -32,8 +32,13 @@ async fn until_campaigns_of(site: &Installation, device: &CwmpBox, expected: &[&
     eventually(TIMEOUT, async || {
         connect(device).await?;
         let shown = ctl_json(site, "device show box-0");
-        let state =
-            |one: &Value| format!("{} {}", one["campaign"].as_str().unwrap(), one["state"].as_str().unwrap());
+        let state = |one: &Value| {
+            format!(
+                "{} {}",
+                one["campaign"].as_str().expect("a string"),
+                one["state"].as_str().expect("a string")
+            )
+        };
         let states: Vec<String> = shown["campaigns"].as_array().into_iter().flatten().map(state).collect();
         let matches =
             states.len() == expected.len() && states.iter().all(|state| expected.contains(&state.as_str()));
@@ -49,7 +54,8 @@ async fn connect_until(site: &Installation, devices: &[CwmpBox], expected: Value
             connect(device).await?;
         }
         let shown = ctl_json(site, "campaign show update");
-        let matches = expected.as_object().unwrap().iter().all(|(key, value)| shown[key] == *value);
+        let matches =
+            expected.as_object().expect("an object").iter().all(|(key, value)| shown[key] == *value);
         if matches { Ok(()) } else { Err(format!("expected {expected}: {shown}")) }
     })
     .await;
@@ -70,9 +76,9 @@ fn failed_devices(site: &Installation) -> Vec<String> {
     let list = ctl_json(site, "device list --where campaign:update=failed");
     list["devices"]
         .as_array()
-        .unwrap()
+        .expect("a list")
         .iter()
-        .map(|device| device["name"].as_str().unwrap().to_owned())
+        .map(|device| device["name"].as_str().expect("a string").to_owned())
         .collect()
 }
 

@@ -41,8 +41,8 @@ async fn configure(site: &Installation) {
     let lines = [("box", "tr069"), ("plug", "mqtt"), ("valve", "coap"), ("app", "http")]
         .map(|(name, protocol)| format!("{name},{protocol},{LOGIN},{}\n", secret(name)));
     fs::write(site.path("devices.csv"), format!("name,protocol,password,Mot de passe\n{}", lines.concat()))
-        .unwrap();
-    fs::write(site.path("broker.txt"), secret("broker") + "\n").unwrap();
+        .expect("the directory is writable");
+    fs::write(site.path("broker.txt"), secret("broker") + "\n").expect("the directory is writable");
     for (state, preset_state) in [("added", "created"), ("unchanged", "unchanged")] {
         assert_eq!(ctl_json(site, "device import devices.csv --column motdepasse=secret:own")[state], 4);
         let put = format!("preset put all note={CONTROL} own={{secret:own}} --secret-file broker=broker.txt");
@@ -76,19 +76,22 @@ async fn check_tr069(site: &Installation) -> String {
         ..cwmp_box::Config::default()
     });
     let mut trace = Command::from(site.command("ctl device trace box"));
-    let mut trace = trace.stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
-    let mut output = trace.stdout.take().unwrap();
+    let mut trace = trace.stdout(Stdio::piped()).kill_on_drop(true).spawn().expect("the binary runs");
+    let mut output = trace.stdout.take().expect("the output is piped");
     let mut text = String::new();
     let sessions = eventually(TIMEOUT, async || {
         // A reset makes the session set all values, and read the mirrored object.
         device.session(["0 BOOTSTRAP"]).await.map_err(|error| error.to_string())?;
-        trace.try_wait().unwrap().ok_or_else(|| "the trace is not complete".to_owned())
+        trace
+            .try_wait()
+            .expect("the process is a child")
+            .ok_or_else(|| "the trace is not complete".to_owned())
     });
     let (status, _) = tokio::join!(sessions, tokio::io::AsyncReadExt::read_to_string(&mut output, &mut text));
     assert!(status.success());
-    device.session(["1 BOOT"]).await.unwrap();
+    device.session(["1 BOOT"]).await.expect("a session");
     let expected = [CONTROL.to_owned(), secret("box"), secret("pin"), secret("named")];
-    assert_eq!(names.map(|name| device.value(&name).unwrap()), expected);
+    assert_eq!(names.map(|name| device.value(&name).expect("a parameter")), expected);
     text
 }
 
@@ -96,7 +99,7 @@ async fn run(program: &str, arguments: &str) -> String {
     let output = Command::new(program).args(arguments.split_whitespace()).kill_on_drop(true).output();
     let output = timeout(TIMEOUT, output).await.expect("the client exits").expect("the client runs");
     assert!(output.status.success(), "{output:?}");
-    String::from_utf8(output.stdout).unwrap()
+    String::from_utf8(output.stdout).expect("UTF-8")
 }
 
 fn document(device: &str, broker: &str) -> Value {
@@ -105,7 +108,13 @@ fn document(device: &str, broker: &str) -> Value {
 
 async fn until_in_sync(site: &Installation, device: &str) {
     eventually(TIMEOUT, async || match ctl_json(site, &format!("device show {device}")) {
-        shown if shown["desired"].as_array().unwrap().iter().all(|source| source["state"] == "in-sync") => {
+        shown
+            if shown["desired"]
+                .as_array()
+                .expect("a list")
+                .iter()
+                .all(|source| source["state"] == "in-sync") =>
+        {
             Ok(())
         }
         shown => Err(shown.to_string()),
@@ -127,7 +136,7 @@ async fn check_applications(site: &Installation) {
     let edge = &site.edges[1];
     let login = format!("-h {} -p 8883 --cafile {} -u plug -P {LOGIN}", edge.host, edge.ca().display());
     let received = run("mosquitto_sub", &format!("{login} -t desired -q 1 -C 1")).await;
-    assert_eq!(serde_json::from_str::<Value>(&received).unwrap(), document("plug", "broker"));
+    assert_eq!(serde_json::from_str::<Value>(&received).expect("JSON"), document("plug", "broker"));
     run("mosquitto_pub", &format!("{login} -t reported -q 1 -m {received}")).await;
     run("mosquitto_pub", &format!("{login} -t reported -q 1 -m broker={}", secret("broker"))).await;
     until_in_sync(site, "plug").await;
@@ -171,18 +180,28 @@ impl Viewer {
         "\n[[people]]\nname = \"viewer\"\npassword = \"viewer-password\"\nread_only = true\n";
 
     async fn sign_in(site: &Installation) -> Viewer {
-        let mut client = Device::new([site.edges[1].settings()["admin"].as_str().unwrap()], "");
+        let mut client = Device::new([site.edges[1].settings()["admin"].as_str().expect("an address")], "");
         let body = br#"{"name": "viewer", "password": "viewer-password"}"#;
-        let reply =
-            client.request("POST", "/console/api/session", &[("x-console", "1")], body).await.unwrap();
-        let cookie = reply.expect(200).header("set-cookie").unwrap().split(';').next().unwrap().to_owned();
+        let reply = client
+            .request("POST", "/console/api/session", &[("x-console", "1")], body)
+            .await
+            .expect("a response");
+        let cookie = reply
+            .expect(200)
+            .header("set-cookie")
+            .expect("a cookie")
+            .split(';')
+            .next()
+            .expect("a cookie")
+            .to_owned();
         Viewer { client, cookie }
     }
 
     async fn get(&mut self, path: &str, from: &str) -> String {
         let headers =
             [("x-console", "1"), ("cookie", &self.cookie), ("from", from), ("accept", "application/json")];
-        let reply = self.client.request("GET", &format!("/console/{path}"), &headers, b"").await.unwrap();
+        let reply =
+            self.client.request("GET", &format!("/console/{path}"), &headers, b"").await.expect("a response");
         reply.expect(200).text().to_owned()
     }
 }
@@ -202,17 +221,17 @@ fn check(place: &str, bytes: &[u8], control: &str) {
 /// Returns the bytes of all files below a directory, each followed by its compressed blocks in their original form.
 fn contents(directory: &Path) -> Vec<u8> {
     let mut all = Vec::new();
-    for entry in fs::read_dir(directory).unwrap() {
-        let path = entry.unwrap().path();
+    for entry in fs::read_dir(directory).expect("a directory") {
+        let path = entry.expect("an entry").path();
         if path.is_dir() {
             all.extend(contents(&path));
             continue;
         }
-        let bytes = fs::read(&path).unwrap();
+        let bytes = fs::read(&path).expect("a file");
         all.extend(&bytes);
         // A block has its length in four bytes, and then a raw deflate stream.
         for at in memchr::memchr_iter(0, &bytes).filter(|at| bytes.len() > at + 5) {
-            let length = u32::from_be_bytes(bytes[at..at + 4].try_into().unwrap());
+            let length = u32::from_be_bytes(bytes[at..at + 4].try_into().expect("four bytes"));
             let mut block = Vec::new();
             if length >= 32
                 && DeflateDecoder::new(&bytes[at + 4..]).take(length.into()).read_to_end(&mut block).is_ok()

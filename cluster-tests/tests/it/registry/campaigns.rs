@@ -36,7 +36,8 @@ fn downloads(device: &CwmpBox) -> usize {
 async fn until_campaign(cluster: &Cluster, name: &str, expected: Value) -> Value {
     eventually(2 * TIMEOUT, async || {
         let shown = try_ctl(cluster, &format!("campaign show {name}")).await?;
-        let matches = expected.as_object().unwrap().iter().all(|(key, value)| shown[key] == *value);
+        let matches =
+            expected.as_object().expect("an object").iter().all(|(key, value)| shown[key] == *value);
         if matches { Ok(shown) } else { Err(format!("expected {expected}: {shown}")) }
     })
     .await

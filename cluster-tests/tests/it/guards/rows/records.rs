@@ -66,7 +66,6 @@ async fn use_api(site: &Site, client: &mut Client, account: &Account, other: &Ac
         ("GET", "/m2m/mqtt/clients".to_owned(), None),
         ("GET", "/m2m/mqtt/sessions".to_owned(), None),
         ("GET", "/m2m/mqtt/shared-subscriptions".to_owned(), None),
-        ("POST", "/m2m/mqtt/trace?client-id=none&seconds=1".to_owned(), None),
         ("PUT", preset.clone(), Some(json!({"where": ["region=nowhere"], "values": {"interval": 1}}))),
         ("POST", preset, Some(json!({"percent": 50}))),
         ("POST", by_selector("block"), None),
@@ -82,9 +81,11 @@ async fn use_api(site: &Site, client: &mut Client, account: &Account, other: &Ac
         rejects(client, account.column, method, path, &body).await?;
         site.edge().request(method, path, "application/json", &body, &[200, 201]).await?;
     }
-    let disconnect = "/m2m/mqtt/disconnect?client-id=none";
-    rejects(client, account.column, "POST", disconnect, "").await?;
-    site.edge().request("POST", disconnect, "application/json", "", &[404]).await?;
+    // The operator's request fails only for lack of a selector.
+    for path in ["/m2m/mqtt/disconnect", "/m2m/mqtt/trace"] {
+        rejects(client, account.column, "POST", path, "").await?;
+        site.edge().request("POST", path, "application/json", "", &[400]).await?;
+    }
     rejects(client, account.column, "POST", &format!("{own}/labels"), r#"{"region": "south"}"#).await?;
     rejects(client, account.column, "PUT", &own, r#"{"labels": {"region": "south"}}"#).await
 }

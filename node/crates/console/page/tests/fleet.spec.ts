@@ -155,6 +155,7 @@ test("a failing device shows the cause and the remedy, until it works again", as
 
 test("the page of an MQTT device shows its open connection", async ({ page }) => {
   await imported("mqtt", ["name", "valve-1"]);
+  await report("valve-1", {});
   const socket = await logIn("valve-1");
   socket.write(packet(SUBSCRIBE, [0, 1, ...text("cmnd/valve-1/#"), 1]));
   await once(socket, "data");
