@@ -66,7 +66,7 @@ impl Site {
         let mut after = String::new();
         for _ in 0..20 {
             let page = self.until(&format!("{command} --limit 2 {after}"), |_| true).await;
-            assert!(page[rows].as_array().unwrap().len() <= 2, "{page}");
+            assert!(page[rows].as_array().expect("a list").len() <= 2, "{page}");
             ids.extend(texts(&page[rows], "client_id"));
             let Some(next) = page["next"].as_str() else {
                 ids.sort();
@@ -95,7 +95,11 @@ impl Site {
 }
 
 fn texts(rows: &Value, field: &str) -> Vec<String> {
-    rows.as_array().unwrap().iter().map(|row| row[field].as_str().unwrap().to_owned()).collect()
+    rows.as_array()
+        .expect("a list")
+        .iter()
+        .map(|row| row[field].as_str().expect("a string").to_owned())
+        .collect()
 }
 
 #[test]
@@ -116,18 +120,18 @@ async fn list_and_disconnect(site: &Site) {
         clients.push(site.connect(number % 2, id, "plug", CLEAN).await);
     }
     let mut namesake = site.connect(1, "a", "lamp-login", CLEAN).await;
-    namesake.subscribe("cmnd/#", QoS::AtLeastOnce).await.unwrap();
+    namesake.subscribe("cmnd/#", QoS::AtLeastOnce).await.expect("the subscription is granted");
     assert_eq!(site.paged("client list", "clients").await, ["a", "a", "b", "c", "d/1"]);
     assert_eq!(site.gauge("banyan_edge_mqtt_sessions").await, 5.0);
     assert_eq!(site.gauge("banyan_edge_mqtt_subscriptions").await, 1.0);
 
     let listed = operator.get("/m2m/mqtt/clients?device=lamp&details=true").await.expect(200).json();
-    let [lamp] = &listed["clients"].as_array().unwrap()[..] else { panic!("{listed}") };
+    let [lamp] = &listed["clients"].as_array().expect("a list")[..] else { panic!("{listed}") };
     let fields =
         ["client_id", "user", "device", "version", "keep_alive_seconds", "persistent", "subscriptions"];
     let expected = json!(["a", "lamp-login", "lamp", "3.1.1", 300, false, [{"filter": "cmnd/#", "qos": 1}]]);
     assert_eq!(json!(fields.map(|field| &lamp[field])), expected);
-    assert!(lamp["address"].as_str().unwrap().starts_with("127."), "{lamp}");
+    assert!(lamp["address"].as_str().expect("a string").starts_with("127."), "{lamp}");
     for query in
         ["clients?limit=1001", "clients?after=x", "clients?device=", "sessions?after=!", "clients?id=a"]
     {
@@ -141,7 +145,7 @@ async fn list_and_disconnect(site: &Site) {
     assert_eq!(ctl_json(&site.installation, "client disconnect a --device lamp")["disconnected"], true);
     namesake.receive().await.expect_err("the edge closes the connection");
     operator.post("/m2m/mqtt/disconnect?client-id=d%2F1", "").await.expect(200);
-    clients.pop().unwrap().receive().await.expect_err("the edge closes the connection");
+    clients.pop().expect("a client").receive().await.expect_err("the edge closes the connection");
     for client in &mut clients {
         client.ping().await.expect("the other clients stay connected");
     }
@@ -159,16 +163,20 @@ async fn list_and_disconnect(site: &Site) {
 
 async fn backlog_and_offline_sessions(site: &Site) {
     for id in ["s1", "s2", "s3", "s/4", "slow"] {
-        site.connect(0, id, "plug", PERSISTENT).await.subscribe("cmnd/#", QoS::AtLeastOnce).await.unwrap();
+        site.connect(0, id, "plug", PERSISTENT)
+            .await
+            .subscribe("cmnd/#", QoS::AtLeastOnce)
+            .await
+            .expect("the subscription is granted");
     }
-    site.until("client list --offline", |page| page["sessions"].as_array().unwrap().len() == 5).await;
+    site.until("client list --offline", |page| page["sessions"].as_array().expect("a list").len() == 5).await;
     assert_eq!(site.paged("client list --offline", "sessions").await, ["s/4", "s1", "s2", "s3", "slow"]);
     let offline = site.until("client show slow", |_| true).await;
     assert_eq!(offline["sessions"][0]["subscriptions"], json!([{"filter": "cmnd/#", "qos": 1}]), "{offline}");
 
     let mut publisher = site.connect(1, "publisher", "plug", CLEAN).await;
     for _ in 0..130 {
-        publisher.publish("cmnd/power", "on", QoS::AtLeastOnce).await.unwrap();
+        publisher.publish("cmnd/power", "on", QoS::AtLeastOnce).await.expect("the message is stored");
     }
     // The client acknowledges nothing, so the messages beyond its window stay in the container.
     let mut slow = site.connect(1, "slow", "plug", PERSISTENT).await;
@@ -189,17 +197,17 @@ async fn backlog_and_offline_sessions(site: &Site) {
 
 async fn shared_subscriptions(site: &Site) {
     let mut worker = site.connect(0, "worker", "lamp-login", CLEAN).await;
-    worker.subscribe("$share/pool/jobs", QoS::AtLeastOnce).await.unwrap();
+    worker.subscribe("$share/pool/jobs", QoS::AtLeastOnce).await.expect("the subscription is granted");
     let mut publisher = site.connect(1, "publisher", "lamp-login", CLEAN).await;
-    publisher.subscribe("$share/idle/none", QoS::AtLeastOnce).await.unwrap();
+    publisher.subscribe("$share/idle/none", QoS::AtLeastOnce).await.expect("the subscription is granted");
     for _ in 0..120 {
-        publisher.publish("jobs", "1", QoS::AtLeastOnce).await.unwrap();
+        publisher.publish("jobs", "1", QoS::AtLeastOnce).await.expect("the message is stored");
     }
     let first =
         site.until("client shared --limit 1", |page| page["groups"][0]["filter"] == "$share/idle/none").await;
-    let second = format!("client shared --after {}", first["next"].as_str().unwrap());
+    let second = format!("client shared --after {}", first["next"].as_str().expect("a string"));
     let page = site.until(&second, |page| page["groups"][0]["backlog"] == 20).await;
-    let [group] = &page["groups"].as_array().unwrap()[..] else { panic!("{page}") };
+    let [group] = &page["groups"].as_array().expect("a list")[..] else { panic!("{page}") };
     assert_eq!(group["members"], json!([{"client_id": "worker", "in_flight": 100}]));
     assert!(group["lag_ms"].as_u64() > Some(0) && group["backlog_exact"] == true, "{group}");
     assert!(site.gauge("banyan_mqtt_shared_subscription_lag_seconds").await > 0.0);
@@ -207,8 +215,8 @@ async fn shared_subscriptions(site: &Site) {
     // A change of the leader sends messages again.
     let acknowledging = async {
         loop {
-            let message = worker.receive().await.unwrap();
-            worker.acknowledge(&message).await.unwrap();
+            let message = worker.receive().await.expect("a message arrives");
+            worker.acknowledge(&message).await.expect("the connection is open");
         }
     };
     let is_idle = |page: &Value| page["groups"][0]["lag_ms"] == 0 && page["groups"][0]["backlog"] == 0;
@@ -228,12 +236,16 @@ struct Trace {
 impl Trace {
     async fn start(site: &Site, command: &str) -> Trace {
         let mut command = Command::from(site.installation.command(&format!("ctl {command}")));
-        let mut process =
-            command.stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
-        let mut notes = BufReader::new(process.stderr.as_mut().unwrap()).lines();
-        let first = notes.next_line().await.unwrap().unwrap_or_default();
+        let mut process = command
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .kill_on_drop(true)
+            .spawn()
+            .expect("the binary starts");
+        let mut notes = BufReader::new(process.stderr.as_mut().expect("the output is piped")).lines();
+        let first = notes.next_line().await.expect("the output is readable").unwrap_or_default();
         assert!(first.starts_with("tracing"), "{first}");
-        let lines = BufReader::new(process.stdout.take().unwrap()).lines();
+        let lines = BufReader::new(process.stdout.take().expect("the output is piped")).lines();
         Trace { _process: process, lines, text: String::new() }
     }
 
@@ -241,7 +253,10 @@ impl Trace {
     async fn expect(&mut self, texts: &[&str]) {
         for text in texts {
             loop {
-                let line = timeout(TIMEOUT, self.lines.next_line()).await.ok().and_then(Result::unwrap);
+                let line = timeout(TIMEOUT, self.lines.next_line())
+                    .await
+                    .ok()
+                    .and_then(|line| line.expect("the output is readable"));
                 let line = line.unwrap_or_else(|| panic!("{text} is missing in\n{}", self.text));
                 self.text += &format!("{line}\n");
                 if line.contains(text) {

@@ -155,13 +155,13 @@ test("a failing device shows the cause and the remedy, until it works again", as
 
 test("the page of an MQTT device shows its open connection", async ({ page }) => {
   await imported("mqtt", ["name", "valve-1"]);
-  await report("valve-1", {});
   const socket = await logIn("valve-1");
   socket.write(packet(SUBSCRIBE, [0, 1, ...text("cmnd/valve-1/#"), 1]));
   await once(socket, "data");
   await open(page, "/devices?find=valve-1");
   await page.getByRole("link", { name: "valve-1" }).click();
   await expect(page.getByRole("table", { name: "Connections" })).toContainText(/valve-1.*127\.0\.0\.1.*cmnd\/valve-1\/#.*0 of 100/);
+  await expect(page.getByRole("main")).toContainText("The device has not sent a message yet.");
   await pictures(page, "device-connected");
   socket.end(packet(DISCONNECT, []));
   await expect(page.getByRole("main")).toContainText("No open MQTT connection");

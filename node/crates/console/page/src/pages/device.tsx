@@ -30,10 +30,13 @@ interface Found {
 
 export function Device({ scl, session, route: { path } }: View) {
   const as = useAs(scl);
-  const { data, error, again } = useDevice(path, as, scl);
+  const { data: found, error, again } = useDevice(path, as, scl);
   const { data: record, error: recordError, again: readRecord } = useRecord(path, as, scl);
   const { data: edges } = useEdges();
-  if (!data) {
+  // A device has no application until its first message, and that is when its history matters most.
+  const isRecordOnly = error?.status === 404 && !!record && path.startsWith(`${scl.base}/applications/`);
+  const data = isRecordOnly ? undefined : found;
+  if (!data && !isRecordOnly) {
     return error && isRefusal(error.status) ? (
       <Because scl={scl} from={as} method="RETRIEVE" target={path} said={`${error.status} ${error.message}`} />
     ) : (
@@ -42,22 +45,22 @@ export function Device({ scl, session, route: { path } }: View) {
   }
   const name = record?.name ?? decoded(path.slice(path.lastIndexOf("/") + 1));
   const failure = latestFailure(name, edges ?? []);
-  const isApplication = data.owner.type === "application";
-  const registered = registration(data.objects)?.objects.match(/\S+/g);
+  const isApplication = !data || data.owner.type === "application";
+  const registered = registration(data?.objects ?? [])?.objects.match(/\S+/g);
   return (
     <>
       <div class="bar">
         <h1 class="long">{name}</h1>
         {record && !session.read_only && <BlockButton of={record} scl={scl} done={readRecord} />}
         <span class="actions">
-          <a href={to("tree", path)}>Resource</a>
+          {data && <a href={to("tree", path)}>Resource</a>}
           {!isApplication && <a href={to("tree", `${path}/mgmtObjs`)}>Management objects</a>}
-          {(isApplication || isLwM2m(data.owner.attributes.remTriggerAddr)) && <a href={to("tree", `${path}/containers`)}>Values</a>}
+          {data && (isApplication || isLwM2m(data.owner.attributes.remTriggerAddr)) && <a href={to("tree", `${path}/containers`)}>Values</a>}
           <a href={to("devices")}>All devices</a>
         </span>
       </div>
       <As scl={scl} />
-      <Trouble error={error ?? recordError} stale />
+      <Trouble error={isRecordOnly ? recordError : (error ?? recordError)} stale />
       {as !== scl.base && <p class="notice">State, labels, desired state and history are hidden, because only {scl.base} may read the device registry.</p>}
       {record && <Problems of={record} />}
       {isApplication ? (
@@ -69,7 +72,7 @@ export function Device({ scl, session, route: { path } }: View) {
               <Rows of={facts(record)} />
             </dl>
           )}
-          <Values of={record} path={path} as={as} scl={scl} />
+          {data ? <Values of={record} path={path} as={as} scl={scl} /> : <p class="none">The device has not sent a message yet.</p>}
         </>
       ) : (
         <>
