@@ -218,6 +218,26 @@ fn check(place: &str, bytes: &[u8], control: &str) {
     );
 }
 
+/// Sends each kind of request that has a secret while the console records requests.
+async fn check_recorder(site: &Installation, viewer: &mut Viewer) {
+    let mut read = async || {
+        let of_application = viewer.get("api/requests?below=/m2m/applications/app/containers/", "").await;
+        of_application + &viewer.get("api/requests?below=/m2m/presets", "").await
+    };
+    // The first read starts the recording.
+    read().await;
+    let edge = &site.edges[1];
+    let app = Client::with_password(edge, "app", LOGIN);
+    let received = app.get(&format!("/m2m/applications/app/{DESIRED}")).await.expect(200).json();
+    app.post("/m2m/applications/app/containers/reported/contentInstances", received).await.expect(201);
+    let preset = json!({ "where": ["name=nobody"], "values": { "pin": { "$secret": secret("recorded") } } });
+    site.administrator().at(edge).put("/m2m/presets/unused", preset).await.expect(201);
+    let recorded = read().await;
+    for request in ["/m2m/presets/unused", "/desired/", "/reported/"] {
+        check("the recorded requests", recorded.as_bytes(), request);
+    }
+}
+
 /// Returns the bytes of all files below a directory, each followed by its compressed blocks in their original form.
 fn contents(directory: &Path) -> Vec<u8> {
     let mut all = Vec::new();
@@ -257,32 +277,16 @@ fn a_secret_reaches_its_devices_and_appears_nowhere_else() {
         fs::write(&people, fs::read_to_string(&people).unwrap() + Viewer::ACCOUNT).unwrap();
         site.start_cluster().await;
         let mut viewer = Viewer::sign_in(&site).await;
-        let mut recorder = Viewer::sign_in(&site).await;
-        let mut recorded = recorder.get("api/requests?below=/m2m/applications/app/containers/", "").await;
-        let scenario = async {
-            configure(&site).await;
-            let arguments = format!("url=http://files.invalid/{CONTROL} password={}", secret("download"));
-            site.ctl(&format!("campaign start update --where name=box --command download {arguments}"));
-            until_campaign(&site, "pending").await;
-            tokio::time::sleep(Duration::from_secs(1)).await;
-            let trace = check_tr069(&site).await;
-            check("the trace", trace.as_bytes(), CONTROL);
-            until_campaign(&site, "running").await;
-            check_applications(&site).await;
-        };
-        let recording = eventually(LIMIT, async || {
-            for below in ["/m2m/applications/app/containers/", "/m2m/presets"] {
-                recorded += &recorder.get(&format!("api/requests?below={below}"), "").await;
-            }
-            Err::<(), _>("the scenario is not complete")
-        });
-        tokio::select! {
-            () = scenario => {}
-            () = recording => {}
-        }
-        for request in ["/m2m/presets/ppp", "/desired/", "/reported/"] {
-            check("the recorded requests", recorded.as_bytes(), request);
-        }
+        configure(&site).await;
+        let arguments = format!("url=http://files.invalid/{CONTROL} password={}", secret("download"));
+        site.ctl(&format!("campaign start update --where name=box --command download {arguments}"));
+        until_campaign(&site, "pending").await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let trace = check_tr069(&site).await;
+        check("the trace", trace.as_bytes(), CONTROL);
+        until_campaign(&site, "running").await;
+        check_applications(&site).await;
+        check_recorder(&site, &mut viewer).await;
 
         for path in [
             "presets",
