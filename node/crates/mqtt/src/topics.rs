@@ -118,7 +118,7 @@ pub struct ClientTopics {
 /// The container in which a message is stored.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Destination {
-    /// The container's [address](banyan_broker::address).
+    /// The container's [address].
     pub address: String,
     /// The entity that writes the message.
     pub entity: Entity,
