@@ -204,7 +204,9 @@ fn a_campaign_reaches_each_sleeping_device_at_its_first_contact_while_leaders_an
 
         // Only the first stage is open during the first day, because its results arrive at the end of that day.
         let day = stream::iter(&devices).for_each_concurrent(SESSIONS_MAX, async |device| {
-            device.session(["1 BOOT"]).await.expect("a session");
+            // An overloaded edge responds with 503, and a device then repeats its session.
+            let boot = async || device.session(["1 BOOT"]).await.map_err(|error| format!("{error:?}"));
+            eventually(TIMEOUT, boot).await;
         });
         day.await;
         let first_stage = until_campaign(&cluster, "c", json!({ "succeeded": 0 })).await;
