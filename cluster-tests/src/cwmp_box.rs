@@ -157,6 +157,8 @@ struct State {
     messages: u32,
     /// The last session's challenge, for devices that reuse it.
     challenge: Option<Challenge>,
+    /// The RPC that does not arrive the next time.
+    lost_rpc: Option<&'static str>,
 }
 
 impl State {
@@ -218,6 +220,7 @@ impl CwmpBox {
             failures: 0,
             messages: 0,
             challenge: None,
+            lost_rpc: None,
         };
         CwmpBox { habits: config.habits, state: Mutex::new(state), changed: Notify::new() }
     }
@@ -268,6 +271,11 @@ impl CwmpBox {
         if notification == 2 {
             self.changed.notify_one();
         }
+    }
+
+    /// Makes the connection break before the next RPC with this name arrives.
+    pub fn lose(&self, rpc: &'static str) {
+        self.state.lock().lost_rpc = Some(rpc);
     }
 
     /// Adds a message, such as `Kicked`, that the device sends in each session until the edge responds to it.

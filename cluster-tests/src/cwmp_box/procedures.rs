@@ -90,6 +90,9 @@ impl State {
     /// # Errors
     /// The device returns a fault, sends an empty request, or disconnects.
     pub(super) fn answer(&mut self, call: &Message<'_>) -> Result<String, Refusal> {
+        if self.lost_rpc.take_if(|lost| *lost == call.name).is_some() {
+            return Err(Refusal::HangUp);
+        }
         let element = call.element;
         match call.name {
             "GetRPCMethods" => {

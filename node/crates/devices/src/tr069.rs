@@ -184,7 +184,8 @@ impl Devices {
             },
             names_max: memory.map(|memory| memory.names_max),
         };
-        let (session, reply) = Session::begin(envelope, inform, plan, now());
+        let (mut session, reply) = Session::begin(envelope, inform, plan, now());
+        internal::read_retry_count(&mut session, text);
         let is_woken = inform.events.iter().any(|event| event.code == "6 CONNECTION REQUEST");
         let presets = PresetRound::new(Protocol::Tr069, describes || is_woken);
         let mut new =

@@ -6,6 +6,11 @@ use crate::{
     dm::Work,
 };
 
+/// Tells a session that has just begun whether its Inform, whose text this is, repeats a failed session.
+pub fn read_retry_count(session: &mut Session, inform: &str) {
+    session.read_retry_count(inform);
+}
+
 /// Continues a session after [`Step::End`] with the queries for the instances of these tables.
 pub fn list_instances(session: &mut Session, tables: Vec<String>) -> Step {
     session.list_instances(tables)

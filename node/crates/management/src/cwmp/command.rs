@@ -200,9 +200,7 @@ impl Command {
         if now < send_record.at + self.delay() + self.within() || announces_report(events) {
             return None;
         }
-        let installs = matches!(self.kind, CommandKind::Download | CommandKind::ScheduleDownload)
-            && self.argument("fileType").starts_with('1');
-        if installs
+        if self.installs_firmware()
             && !send_record.software.is_empty()
             && !software.is_empty()
             && software != send_record.software
@@ -215,15 +213,31 @@ impl Command {
         Some(self.end(Some(Fault { code: UNKNOWN.to_owned(), text }), Vec::new()))
     }
 
+    /// Returns the result that a firmware download has if the device repeats a failed session, and has no queued transfer. A device
+    /// that had received it would report it, or have restarted. Other transfers can complete within a session, and leave no trace.
+    pub(super) fn end_if_undelivered(&self, events: &[Event], software: &str) -> Option<CommandEnd> {
+        let is_unchanged = !software.is_empty() && self.send_record.as_ref()?.software == software;
+        if !self.installs_firmware() || !is_unchanged || has_restarted(events) || announces_report(events) {
+            return None;
+        }
+        let text = "not delivered: the session broke off before the device received the command".to_owned();
+        Some(
+            self.end(Some(Fault { code: UNKNOWN.to_owned(), text }), vec![("delivered", "false".to_owned())]),
+        )
+    }
+
+    fn installs_firmware(&self) -> bool {
+        matches!(self.kind, CommandKind::Download | CommandKind::ScheduleDownload)
+            && self.argument("fileType").starts_with('1')
+    }
+
     /// Returns true while a reboot would abort this command.
     pub(super) fn forbids_restart(&self, events: &[Event], now: u64) -> bool {
-        let has_restarted =
-            events.iter().any(|event| matches!(event.code.as_str(), "0 BOOTSTRAP" | "1 BOOT"));
         let is_new = self
             .send_record
             .as_ref()
             .is_some_and(|send_record| now < send_record.at + RESTART_DEFERRAL_SECONDS);
-        self.kind.reports() && is_new && !has_restarted
+        self.kind.reports() && is_new && !has_restarted(events)
     }
 
     /// Returns the command's timeout in seconds.
@@ -247,6 +261,10 @@ impl Command {
     pub(super) fn end(&self, fault: Option<Fault>, results: Vec<(&'static str, String)>) -> CommandEnd {
         CommandEnd { key: self.key.clone(), fault, results }
     }
+}
+
+fn has_restarted(events: &[Event]) -> bool {
+    events.iter().any(|event| matches!(event.code.as_str(), "0 BOOTSTRAP" | "1 BOOT"))
 }
 
 /// Returns true if the events announce a TransferComplete message.

@@ -135,6 +135,14 @@ fn version(text: &str) -> char {
     }
 }
 
+/// Returns true if a message is an Inform whose `RetryCount` says that the previous session has failed.
+pub(super) fn is_retry(text: &str) -> bool {
+    let count = |envelope: Element| {
+        envelope.child("Body")?.child("Inform")?.text_of("RetryCount").parse::<u32>().ok()
+    };
+    Element::read(text).ok().and_then(count).is_some_and(|count| count > 0)
+}
+
 impl Message {
     fn read(message: &Element) -> Message {
         let structs = |list: &'static str, entry: &'static str| {

@@ -85,6 +85,8 @@ pub struct Session {
     is_notifying: bool,
     /// True if the device has accepted a reboot or a reset.
     has_restarted: bool,
+    /// True if the device repeats a session that has failed.
+    is_retry: bool,
     messages: u32,
 }
 
@@ -128,6 +130,8 @@ enum PendingRpc {
     Cancel(Command),
     /// Checks whether a transfer is still in progress. If not, the command finishes with this result.
     Transfers(Command, CommandEnd),
+    /// Checks whether a download has reached the device. Only if it has no transfer, the command finishes with this result.
+    Delivery(Command, CommandEnd),
     Order(Command),
 }
 
@@ -179,6 +183,7 @@ impl Session {
             outcomes: Vec::new(),
             is_notifying: false,
             has_restarted: false,
+            is_retry: false,
             messages: 0,
         };
         session.plan = Some(session.settle_by_inform(plan));
@@ -256,6 +261,12 @@ impl Session {
                     self.sent_commands.push(command)
                 }
                 _ => self.outcomes.push(Outcome::Ended(end)),
+            },
+            Some(PendingRpc::Delivery(command, end)) => match reply {
+                Message::Done(response) if response.transfers.is_empty() => {
+                    self.outcomes.push(Outcome::Ended(end))
+                }
+                _ => self.sent_commands.push(command),
             },
             Some(PendingRpc::Order(command)) => {
                 let end = match reply {
@@ -457,7 +468,7 @@ impl Session {
                     request::delete_object(self.version, change.deleted.as_deref().unwrap_or_default())
                 }
                 PendingRpc::Cancel(ref command) => request::cancel(self.version, command),
-                PendingRpc::Transfers(..) => request::get_transfers(self.version),
+                PendingRpc::Transfers(..) | PendingRpc::Delivery(..) => request::get_transfers(self.version),
                 PendingRpc::Order(Command { ref key, .. }) | PendingRpc::Add(Addition { ref key, .. }) => {
                     let key = key.clone();
                     self.questions.push_front(question);

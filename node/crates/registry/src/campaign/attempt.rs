@@ -12,6 +12,8 @@ pub const VERSION_MS: i64 = 5 * 60_000;
 const NAME_PREFIX: &str = "campaign-";
 /// The name of the result that marks a command which its campaign has withdrawn.
 const WITHDRAWN: &str = "withdrawn";
+/// The name of the result that is `false` if a session has proved that the device did not receive the command.
+const DELIVERED: &str = "delivered";
 
 /// What has become of a running attempt.
 #[derive(Clone, PartialEq, Debug)]
@@ -122,7 +124,9 @@ pub fn observe(
             (false, _) => Observation::MustWithdraw,
         };
     }
-    if execution_result(instance, WITHDRAWN).is_some() {
+    if execution_result(instance, WITHDRAWN).is_some()
+        || execution_result(instance, DELIVERED) == Some("false")
+    {
         return Observation::Ended(with_state(result, CampaignState::Pending));
     }
     if let Some(fault) = fault(instance) {

@@ -6,6 +6,7 @@
 use super::{MESSAGES_MAX, PendingRpc, Selection, Session, SessionPlan, Step, UNKNOWN_NAME};
 use crate::{
     common::{Command, Fault},
+    cwmp::message,
     edit::{Change, Outcome},
 };
 use std::{collections::BTreeMap, mem};
@@ -127,10 +128,26 @@ impl Session {
         self.findings.instances.get(table).map(Option::as_deref)
     }
 
+    /// Notes whether the Inform in `text` repeats a failed session, if that matters to a command.
+    pub(crate) fn read_retry_count(&mut self, text: &str) {
+        let is_in_doubt =
+            |command: &Command| command.end_if_undelivered(&self.events, self.software()).is_some();
+        self.is_retry = self.sent_commands.iter().any(is_in_doubt) && message::is_retry(text);
+    }
+
     /// Completes the commands that have timed out, and queues CancelTransfer for canceled transfers.
     fn enqueue_overdue(&mut self) {
         let software = self.software().to_owned();
         for command in mem::take(&mut self.sent_commands) {
+            if self.is_retry
+                && !command.is_cancelled
+                && command.end_by_timeout(&self.events, &software, self.now).is_none()
+                && let Some(end) = command.end_if_undelivered(&self.events, &software)
+            {
+                self.is_busy |= command.forbids_restart(&self.events, self.now);
+                self.questions.push_back(PendingRpc::Delivery(command, end));
+                continue;
+            }
             match command.end_by_timeout(&self.events, &software, self.now) {
                 // The transfer may still be running over a slow connection.
                 Some(end) if end.fault.is_some() && command.kind.transfers() => {
@@ -154,7 +171,10 @@ impl Session {
         self.is_busy |=
             self.sent_commands.iter().any(|command| command.forbids_restart(&self.events, self.now));
         // Run one transfer at a time, so that a completion report without a key is unambiguous.
-        let is_asked = self.questions.iter().any(|question| matches!(question, PendingRpc::Transfers(..)));
+        let is_asked = self
+            .questions
+            .iter()
+            .any(|question| matches!(question, PendingRpc::Transfers(..) | PendingRpc::Delivery(..)));
         let mut transfers = is_asked
             || self.is_transferring
             || self.sent_commands.iter().any(|command| command.kind.transfers());

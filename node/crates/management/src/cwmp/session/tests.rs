@@ -564,6 +564,55 @@ fn a_transfer_that_takes_long_is_waited_for() {
 }
 
 #[test]
+fn a_firmware_download_counts_as_undelivered_only_with_proof() {
+    let begin = |command: Command, event: &str, retries: u32| {
+        let plan = SessionPlan { commands: vec![command], ..SessionPlan::default() };
+        let mut session = begin_session(&[(event, "")], plan);
+        let inform =
+            format!("<Envelope><Body><Inform><RetryCount>{retries}</RetryCount></Inform></Body></Envelope>");
+        session.read_retry_count(&inform);
+        session
+    };
+    let download = || sent("k", CommandKind::Download, 5);
+    let queued = |keys: &[&str]| {
+        let transfers = keys.iter().map(|key| (*key).to_owned()).collect();
+        Message::Done(DeviceResponse { transfers, ..DeviceResponse::default() })
+    };
+    let unsupported = Message::Fault(Fault { code: "9000".to_owned(), text: String::new() });
+    for (response, is_undelivered) in
+        [(queued(&[]), true), (queued(&["k"]), false), (queued(&[""]), false), (unsupported, false)]
+    {
+        let mut session = begin(download(), "2 PERIODIC", 1);
+        assert_eq!(sends(&session.step(None)).0, "GetAllQueuedTransfers");
+        assert_eq!(session.step(Some(&envelope(response))), Step::End);
+        let results: Vec<_> = session
+            .take_outcomes()
+            .into_iter()
+            .map(|outcome| match outcome {
+                Outcome::Ended(CommandEnd { fault: Some(_), results, .. }) => results,
+                other => panic!("{other:?}"),
+            })
+            .collect();
+        assert_eq!(results, Vec::from_iter(is_undelivered.then(|| vec![("delivered", "false".to_owned())])));
+    }
+
+    let mut configuration = download();
+    configuration.arguments.push(pair("fileType", "3 Vendor Configuration File"));
+    let before_an_update = Some(SendRecord { at: NOW - 5, software: "0.9".to_owned() });
+    for (command, event, retries) in [
+        (download(), "2 PERIODIC", 0),
+        (download(), "1 BOOT", 1),
+        (download(), "7 TRANSFER COMPLETE", 1),
+        (configuration, "2 PERIODIC", 1),
+        (sent("k", CommandKind::Upload, 5), "2 PERIODIC", 1),
+        (Command { send_record: before_an_update, ..download() }, "2 PERIODIC", 1),
+    ] {
+        let mut session = begin(command.clone(), event, retries);
+        assert_eq!((session.step(None), session.take_outcomes()), (Step::End, vec![]), "{command:?} {event}");
+    }
+}
+
+#[test]
 fn a_success_that_is_reported_late_still_counts() {
     let completed = |name: &str| {
         let completion = Completion { name: name.to_owned(), key: "k".to_owned(), ..Completion::default() };
