@@ -68,14 +68,16 @@ struct Rules {
 impl Rules {
     /// Rejects a topic or a filter for which a client of EMQX expects a feature.
     fn check_supported(&self, text: &str) -> Result<(), &'static str> {
+        if !self.has_emqx_topics {
+            return Ok(());
+        }
         if selects_client_events(text) {
             return Err(
                 "EMQX's client events are not supported; label the devices with banyan.events=connections, and subscribe \
                  to +/connection as the operator",
             );
         }
-        let is_statistic = || text.split('/').take(2).eq([SYSTEM, "brokers"]);
-        if self.has_emqx_topics && (EMQX_LEVELS.contains(&first_level(text)) || is_statistic()) {
+        if EMQX_LEVELS.contains(&first_level(text)) || text.split('/').take(2).eq([SYSTEM, "brokers"]) {
             return Err("this feature of EMQX is not supported (mqtt.emqx_topics)");
         }
         Ok(())

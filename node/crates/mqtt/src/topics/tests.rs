@@ -74,16 +74,15 @@ fn delivered(publisher: &ClientTopics, topic: &str, subscriber: &ClientTopics, t
 
 #[test]
 fn filters_for_the_client_events_of_emqx_are_rejected_with_the_alternative() {
-    for settings in ["", "emqx_topics = true"] {
-        let operator = client(&topics(settings), OPERATOR);
-        for below in
-            ["+/clients/+/connected", "a/clients/b/disconnected", "+/clients/+/+", "+/clients/#", "#"]
-        {
-            let refusal = operator.filter(&format!("$SYS/brokers/{below}")).unwrap_err();
-            assert!(refusal.why.contains("+/connection"), "{below}: {}", refusal.why);
-        }
-        assert!(operator.filter("$SYS/#").is_ok());
+    let [operator, without_setting] =
+        ["emqx_topics = true", ""].map(|settings| client(&topics(settings), OPERATOR));
+    for below in ["+/clients/+/connected", "a/clients/b/disconnected", "+/clients/+/+", "+/clients/#", "#"] {
+        let filter = format!("$SYS/brokers/{below}");
+        let refusal = operator.filter(&filter).unwrap_err();
+        assert!(refusal.why.contains("+/connection"), "{below}: {}", refusal.why);
+        assert!(without_setting.filter(&filter).is_ok(), "release 0.4.0 grants {filter}");
     }
+    assert!(operator.filter("$SYS/#").is_ok());
 }
 
 #[test]

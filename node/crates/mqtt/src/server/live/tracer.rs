@@ -8,6 +8,7 @@ use crate::{
 };
 use banyan_program::clock;
 use banyan_proto::v1::{self, TraceDirection};
+use banyan_registry::masking::MASK;
 use std::sync::Weak;
 
 /// Number of bytes that are shown of a payload, and of the rest of a packet.
@@ -50,7 +51,7 @@ impl Tap for Tracer {
         let mut line = escaped(&text[..end]) + if end < text.len() { "..." } else { "" };
         if let Some((topic, payload)) = message.filter(|(_, payload)| !payload.is_empty()) {
             line += " payload=";
-            line += &if self.masking.shows(topic) { shown(payload) } else { "***".to_owned() };
+            line += &if self.masking.shows(topic) { shown(payload) } else { MASK.to_owned() };
         }
         let packet = v1::TracedPacket {
             at_ms: clock::now_ms(),
