@@ -17,6 +17,7 @@ use banyan_registry::{
     campaign::{
         SEARCH_STRING, collection,
         elements::{self, element},
+        plain_secret,
     },
     times,
 };
@@ -181,10 +182,25 @@ async fn begin(start: Start, output: Output) -> Result<(), CtlError> {
     campaign.set("moID", Value::Text("campaign".to_owned()));
     campaign.set("searchStrings", Value::List(vec![SEARCH_STRING.to_owned()]));
     elements::set(&mut campaign, children);
+    let has_secret = campaign.elements().iter().any(|element| plain_secret(element).is_some());
     tree.ask(Method::Create, &collection(), Body::Representation(campaign)).await?;
+    if has_secret {
+        warn_of_plain_secrets(&tree, &start.name).await?;
+    }
     output.print(json!({ "campaign": start.name, "matches": targets.preview.matches }), || {
         format!("started; to see the progress, run: banyan ctl campaign show {}\n", start.name)
     })
+}
+
+/// Names the secret arguments of a campaign that the cluster could not encrypt.
+async fn warn_of_plain_secrets(tree: &Tree, name: &str) -> Result<(), CtlError> {
+    let stored = tree.retrieve(&path(name)).await?.ok_or_else(|| missing(&path(name)))?;
+    for (argument, _) in stored.elements().iter().filter_map(plain_secret) {
+        eprintln!(
+            "warning: the argument {argument} is stored in plain text; encryption needs keys.kek and the feature fleet-operations"
+        );
+    }
+    Ok(())
 }
 
 async fn show(tree: &Tree, name: &str, output: Output) -> Result<(), CtlError> {

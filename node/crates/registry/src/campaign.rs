@@ -18,11 +18,14 @@ pub use progress::Progress;
 pub use rollout::{CampaignId, RARE_CONTACT_MS, Rollout, Span};
 pub use settings::{Order, Settings, State, is_open};
 
-use banyan_model::Path;
+use crate::values;
+use banyan_model::{Path, Representation, Value, value::Element};
 use banyan_proto::v1::CampaignState;
 
 /// The searchString of campaigns.
 pub const SEARCH_STRING: &str = "banyan:campaign";
+/// The prefix of an encrypted argument.
+pub const SEALED_PREFIX: &str = "encrypted:";
 /// Name of the child resource that stores a campaign's progress.
 pub const PROGRESS: &str = "progress";
 /// The prefix of the selector's key that has a device's state in a campaign.
@@ -36,6 +39,20 @@ const STATES: [CampaignState; 6] = [
     CampaignState::UpToDate,
     CampaignState::Skipped,
 ];
+
+/// Returns true if a management object is a campaign.
+pub fn is_campaign(object: &Representation) -> bool {
+    matches!(object.get("searchStrings"), Some(Value::List(all)) if all.iter().any(|one| one == SEARCH_STRING))
+}
+
+/// Returns the name and the value of a campaign's argument that is a secret in plain text.
+pub fn plain_secret(element: &Element) -> Option<(&str, &str)> {
+    let is_argument = element.name == "argument" && element.namespace == elements::NAMESPACE;
+    let (name, text) = element.text.split_once('=').filter(|_| is_argument)?;
+    Some((name.trim(), text.trim())).filter(|(name, text)| {
+        values::is_secret(name) && !text.is_empty() && !text.starts_with(SEALED_PREFIX)
+    })
+}
 
 /// Returns the collection of the campaigns that have a name of their own.
 pub fn collection() -> Path {

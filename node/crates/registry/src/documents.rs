@@ -14,7 +14,7 @@ pub const DESIRED: &str = "desired";
 /// The container, and the topic, on which a device reports its values.
 pub const REPORTED: &str = "reported";
 /// The member that lists the keys of the secrets, which a stored document leaves out.
-const SECRETS: &str = "$secrets";
+pub(crate) const SECRETS: &str = "$secrets";
 /// Replaces a reported value that quotes a secret. It is not a mask, so the key's later values are stored again.
 const QUOTED_SECRET: &str = "(withheld: it quotes a secret)";
 /// Magnitude from which different integers can have the same `f64`.

@@ -222,6 +222,9 @@ pub(crate) fn check_values(values: &[DeviceValue], protocol: Option<Protocol>) -
                 "{key:?}: the name is empty, or the name or the value has a control character"
             ));
         }
+        if *is_secret && key == documents::SECRETS {
+            return Err(format!("{key}: this name is reserved for the list of secrets; choose another one"));
+        }
         if values[..at].iter().any(|earlier| earlier.key == *key) {
             return Err(format!("{key}: given twice"));
         }

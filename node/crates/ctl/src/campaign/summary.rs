@@ -2,9 +2,9 @@
 
 use super::path;
 use crate::{CtlError, tree::Tree};
-use banyan_model::{Representation, Value};
+use banyan_model::Representation;
 use banyan_proto::v1::CampaignState;
-use banyan_registry::campaign::{self, PROGRESS, Progress, SEARCH_STRING, elements};
+use banyan_registry::campaign::{self, PROGRESS, Progress, elements};
 use serde::Serialize;
 use std::fmt;
 
@@ -34,8 +34,9 @@ pub(super) struct Summary {
 impl Summary {
     /// Returns `None` if no campaign has this name.
     pub(super) async fn read(tree: &Tree, name: &str) -> Result<Option<Summary>, CtlError> {
-        let is_campaign = |object: &Representation| matches!(object.get("searchStrings"), Some(Value::List(all)) if all.iter().any(|one| one == SEARCH_STRING));
-        let Some(campaign) = tree.retrieve(&path(name)).await?.filter(is_campaign) else { return Ok(None) };
+        let Some(campaign) = tree.retrieve(&path(name)).await?.filter(campaign::is_campaign) else {
+            return Ok(None);
+        };
         let stored = tree.retrieve(&path(name).child(PROGRESS)).await?;
         let all = stored.as_ref().map(Representation::elements).unwrap_or_default();
         let text = |name| elements::text(all, name).unwrap_or_default();
@@ -69,6 +70,10 @@ impl Summary {
             skips: texts("skip"),
             round: progress.map(|progress| progress.round),
         }))
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        !matches!(self.state.as_str(), "running" | "paused")
     }
 }
 

@@ -39,10 +39,20 @@ pub(crate) struct Retry {
 }
 
 pub(super) async fn pause(CampaignName { name, node }: CampaignName, output: Output) -> Result<(), CtlError> {
-    update(&Tree::open(&node).await?, &name, vec![("state", "paused".to_owned())]).await?;
+    let tree = Tree::open(&node).await?;
+    let summary = Summary::read(&tree, &name).await?.ok_or_else(|| missing(&path(&name)))?;
+    if summary.has_ended() {
+        return print_unchanged(&summary, output);
+    }
+    update(&tree, &name, vec![("state", "paused".to_owned())]).await?;
     // From then on, no node starts the command.
     sleep(PRESETS_LEASE).await;
     output.print(json!({ "campaign": name, "state": "paused" }), || "paused\n".to_owned())
+}
+
+fn print_unchanged(Summary { campaign, state, .. }: &Summary, output: Output) -> Result<(), CtlError> {
+    output
+        .print(json!({ "campaign": campaign, "state": state }), || format!("{state}; nothing was changed\n"))
 }
 
 pub(super) async fn resume(
@@ -53,6 +63,8 @@ pub(super) async fn resume(
     let summary = Summary::read(&tree, &name).await?.ok_or_else(|| missing(&path(&name)))?;
     if summary.state == "stopped" {
         start_round(&tree, &summary, Vec::new()).await?;
+    } else if summary.has_ended() {
+        return print_unchanged(&summary, output);
     } else {
         update(&tree, &name, vec![("state", "running".to_owned())]).await?;
         sleep(PRESETS_LEASE).await;

@@ -23,7 +23,7 @@ pub(super) fn response(path: &str, response: &Message) -> String {
     let object = path.split('/').find(|segment| !segment.is_empty());
     let content = match str::from_utf8(shown) {
         _ if payload.is_empty() => return summary,
-        _ if object.is_none_or(|object| SECRET_OBJECTS.contains(&object)) => "***".to_owned(),
+        _ if object.is_none_or(|object| SECRET_OBJECTS.contains(&object)) => MASK.to_owned(),
         Ok(text) if !text.contains(|c: char| c.is_control() && c != '\n') => text.to_owned(),
         _ => format!("0x{}", HEXLOWER.encode(shown)),
     };

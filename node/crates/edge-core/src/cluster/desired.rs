@@ -41,7 +41,8 @@ pub fn lacks_secrets(scl: &Scl, entity: &Entity, path: impl FnOnce() -> Path, pa
         && documents::names_secrets(payload)
 }
 
-/// Returns a message for which [`lacks_secrets`] is true with its secrets. Retries until the cluster responds.
+/// Returns a message for which [`lacks_secrets`] is true with its secrets. Retries until the cluster responds. If the secrets
+/// cannot be decrypted, the message stays as it is, so that it does not hold back the device's other messages.
 pub fn with_secrets(client: Client, container: &Path, payload: Bytes) -> BoxFuture<'static, Bytes> {
     let name = container.segments().get(1).cloned().unwrap_or_default();
     let registry = Registry::new(client, KEYS_TIMEOUT);
@@ -49,6 +50,10 @@ pub fn with_secrets(client: Client, container: &Path, payload: Bytes) -> BoxFutu
         loop {
             match application_secrets(&registry, &name).await {
                 Ok(opened) => return documents::with_secrets(&payload, &opened).map_or(payload, Bytes::from),
+                Err(RequestError::Refused(why)) => {
+                    warn!(device = name, why, "sent the desired values of a device without its secrets");
+                    return payload;
+                }
                 Err(error) => {
                     warn!(device = name, %error, "failed to fetch the secret values of a device; retrying")
                 }

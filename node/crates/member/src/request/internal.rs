@@ -165,7 +165,6 @@ impl RequestRouter {
         }
     }
 
-    /// Queries this node's replica, or redirects to the responsible node.
     /// Responds with what a session needs to know about a managed device.
     fn answer_device(
         &self,
@@ -191,6 +190,7 @@ impl RequestRouter {
         });
     }
 
+    /// Queries this node's replica, or redirects to the responsible node.
     fn ask_replica(
         &self,
         subtree: Option<&SubtreeRoot>,

@@ -40,6 +40,7 @@ fn a_repeated_secret_changes_nothing_and_an_unencrypted_one_is_rejected() {
         use RegistryStatus::{Changed, Rejected, Unchanged};
         assert_eq!(statuses, [Changed, Unchanged, Changed, Rejected]);
     }
+    assert_eq!(shard.set_one(sealed("$secrets", "one", 1)), RegistryStatus::Rejected);
     let removed = texts(&["secret:pin"]);
     shard.run("a", Kind::Set(v1::EditValues { set: Vec::new(), removed }));
     assert_eq!((shard.record("a").secrets.len(), shard.record("a").overrides.len()), (0, 1));

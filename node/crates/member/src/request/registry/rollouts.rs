@@ -9,7 +9,7 @@ use crate::{
 };
 use banyan_client::internal::campaign_rollout;
 use banyan_model::{
-    Path, ResourceType, TreeView, Value,
+    Path, ResourceType, TreeView,
     index::Term,
     key::{Key, Range},
     path::Slot,
@@ -18,7 +18,7 @@ use banyan_model::{
 };
 use banyan_proto::{release::LaterFeature, v1};
 use banyan_registry::{
-    campaign::{self, CampaignId, PROGRESS, Progress, Rollout, SEARCH_STRING, results},
+    campaign::{self, CampaignId, PROGRESS, Progress, Rollout, results},
     device, records,
 };
 use std::{
@@ -41,11 +41,7 @@ pub(super) fn read(shard: &ShardHandle, name: &str) -> Result<Option<(v1::Rollou
     let progress =
         resource(shard, &path.child(PROGRESS))?.and_then(|stored| Progress::read(&stored.representation));
     let Some((stored, progress)) = resource(shard, &path)?.zip(progress) else { return Ok(None) };
-    let is_driven = matches!(
-        stored.representation.get("searchStrings"),
-        Some(Value::List(all)) if all.iter().any(|one| one == SEARCH_STRING)
-    );
-    if !is_driven || stored.creator != shard.scl().base {
+    if !campaign::is_campaign(&stored.representation) || stored.creator != shard.scl().base {
         return Ok(None);
     }
     let rollout = Rollout::message(name, created_ms(&stored), stored.representation.elements(), &progress);

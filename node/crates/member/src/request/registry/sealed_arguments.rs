@@ -11,14 +11,15 @@ use crate::{
 use banyan_model::{
     Body, Method, Value, command_values,
     query::{DeviceState, OpenCommand},
-    value::Element,
 };
 use banyan_proto::{release::LaterFeature, v1};
-use banyan_registry::{campaign::elements, values};
+use banyan_registry::{
+    campaign::{SEALED_PREFIX, elements, plain_secret},
+    values,
+};
 use data_encoding::BASE64URL_NOPAD;
 use std::time::Instant;
 
-const PREFIX: &str = "encrypted:";
 const ARGUMENTS: &str = "execReqArgs";
 
 /// Returns true if one of these arguments is sealed.
@@ -36,15 +37,7 @@ pub(in crate::request) fn has_sealed_arguments(state: &DeviceState) -> bool {
 }
 
 fn is_sealed(name: &str, text: &str) -> bool {
-    text.starts_with(PREFIX) && values::is_secret(name)
-}
-
-/// Returns the name and the value of a campaign's argument that must be sealed.
-fn plain_secret(element: &Element) -> Option<(&str, &str)> {
-    let is_argument = element.name == "argument" && element.namespace == elements::NAMESPACE;
-    let (name, text) = element.text.split_once('=').filter(|_| is_argument)?;
-    Some((name.trim(), text.trim()))
-        .filter(|(name, text)| values::is_secret(name) && !text.is_empty() && !is_sealed(name, text))
+    text.starts_with(SEALED_PREFIX) && values::is_secret(name)
 }
 
 // No device has a name with a slash, so neither of these can open a device's credential.
@@ -59,11 +52,11 @@ fn for_device(device: &str) -> String {
 fn seal(secrets: &DeviceSecrets, owner: &str, text: &str) -> Result<String, Failure> {
     let sealed =
         secrets.seal(owner, &v1::DeviceSecret { password: text.to_owned(), ..Default::default() })?;
-    Ok(format!("{PREFIX}{}", BASE64URL_NOPAD.encode(&sealed.sealed)))
+    Ok(format!("{SEALED_PREFIX}{}", BASE64URL_NOPAD.encode(&sealed.sealed)))
 }
 
 fn open(secrets: &DeviceSecrets, owner: &str, name: &str, text: &str) -> Result<String, Failure> {
-    let bytes = BASE64URL_NOPAD.decode(text.trim_start_matches(PREFIX).as_bytes()).unwrap_or_default();
+    let bytes = BASE64URL_NOPAD.decode(text.trim_start_matches(SEALED_PREFIX).as_bytes()).unwrap_or_default();
     let sealed = v1::SealedSecret { sealed: bytes.into(), ..Default::default() };
     if !secrets.can_open(owner, &sealed) {
         return Err(Failure::Rejected(format!(
