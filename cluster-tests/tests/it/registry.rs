@@ -9,6 +9,7 @@ mod import;
 mod model;
 mod presence;
 mod presets;
+mod scls;
 mod secret_values;
 mod wide;
 
@@ -18,6 +19,7 @@ use std::time::Duration;
 use banyan_testkit::wait::eventually;
 use cluster_tests::cluster::{Cluster, Config};
 use cluster_tests::cwmp_box;
+use cluster_tests::device::{Device, Reply};
 use cluster_tests::metrics::Metrics;
 use cluster_tests::mqtt::Connection;
 use serde_json::Value;
@@ -80,6 +82,16 @@ fn tr069(cluster: &Cluster, edge: usize, name: &str) -> cwmp_box::Config {
         password: password(name),
         ..cwmp_box::Config::default()
     }
+}
+
+/// Sends a request with a JSON body as the entity `/m2m`.
+async fn as_operator(cluster: &Cluster, method: &str, path: &str, body: Value) -> Reply {
+    let token = cluster.ctl(&["token", "create", "--for", "/m2m"], 0).await.expect("a token");
+    let authorization = format!("Bearer {}", token.trim());
+    let headers = [("authorization", authorization.as_str()), ("content-type", "application/json")];
+    let body = if body.is_null() { String::new() } else { body.to_string() };
+    let mut operator = Device::new(cluster.edges(), "");
+    operator.request(method, path, &headers, body.as_bytes()).await.expect("a response")
 }
 
 /// Returns one member of each object in a list.

@@ -282,6 +282,7 @@ pub(crate) async fn run(options: Options) -> Result<(), String> {
     }
     if options.wants(Table::Fleet) {
         fleet::run(&dir, &options.devices, options.shards).await?;
+        fleet::costs::run(&dir, options.shards, options.mqtt.baseline.as_deref()).await?;
     }
     if options.wants(Table::Builds) {
         builds::run(&options, &dir).await?;

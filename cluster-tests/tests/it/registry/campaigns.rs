@@ -4,8 +4,7 @@ use std::time::{Duration, Instant};
 
 use banyan_testkit::wait::eventually;
 use cluster_tests::cluster::Cluster;
-use cluster_tests::cwmp_box::{self, CwmpBox, Effect, Quirks};
-use cluster_tests::device::Device;
+use cluster_tests::cwmp_box::{self, CwmpBox, Effect, Event, Quirks};
 use cluster_tests::file_server::FileServer;
 use cluster_tests::repeat::value_of;
 use futures_util::future::join_all;
@@ -13,19 +12,26 @@ use futures_util::{StreamExt, stream};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use super::{LIMIT, TIMEOUT, column, config, ctl, import, log_entries, numbered, tr069, try_ctl};
-use crate::support::{beside, busy, cluster, expect};
+use super::{
+    LIMIT, TIMEOUT, as_operator, column, config, ctl, import, log_entries, numbered, tr069, try_ctl,
+};
+use crate::support::{beside, busy, cluster};
 
-/// Opens a session, and further ones until the device has reported its commands. A session that fails is repeated.
+/// Opens a session, and further ones until the device has reported its commands.
 async fn contact(device: &CwmpBox) {
     let mut events = vec!["2 PERIODIC".into()];
     while !events.is_empty() {
-        let until = Instant::now() + TIMEOUT;
-        while let Err(error) = device.session(events.drain(..)).await {
-            assert!(Instant::now() < until, "{error}");
-            sleep(Duration::from_millis(200)).await;
-        }
+        session(device, events).await;
         events = device.act().await;
+    }
+}
+
+/// Repeats a session until it succeeds, as a device does when its edge fails or is overloaded.
+async fn session(device: &CwmpBox, mut events: Vec<Event>) {
+    let until = Instant::now() + TIMEOUT;
+    while let Err(error) = device.session(events.drain(..)).await {
+        assert!(Instant::now() < until, "{error}");
+        sleep(Duration::from_millis(200)).await;
     }
 }
 
@@ -89,6 +95,26 @@ fn a_campaign_waits_for_a_device_and_checks_its_version_when_it_comes() {
         assert_eq!(names_where(&cluster, "campaign:c=succeeded").await, names[..2]);
         let error = try_ctl(&cluster, "device list --where campaign:d=failed").await.unwrap_err();
         assert!(error.contains("no such campaign"), "{error}");
+        for verb in ["pause", "resume"] {
+            assert_eq!(ctl(&cluster, &format!("campaign {verb} c")).await["state"], "finished");
+        }
+    });
+}
+
+#[test]
+#[ignore = "gate"]
+fn a_download_that_is_lost_with_its_session_is_sent_when_the_device_retries() {
+    beside(LIMIT, || async {
+        let cluster = cluster(config(1)).await;
+        import(&cluster, "tr069", &["box"]).await;
+        let device = CwmpBox::new(tr069(&cluster, 0, "box"));
+        contact(&device).await;
+        let files = FileServer::start().await;
+        start(&cluster, &files, "c", "--where protocol=tr069 --stages 100").await;
+        device.lose("Download");
+        contact(&device).await;
+        assert_eq!(downloads(&device), 1);
+        until_campaign(&cluster, "c", json!({ "state": "finished", "succeeded": 1, "failed": 0 })).await;
     });
 }
 
@@ -131,9 +157,6 @@ fn a_campaign_with_the_progress_of_release_0_4_0_continues() {
         import(&cluster, "tr069", &names).await;
         let devices = names.map(|name| CwmpBox::new(tr069(&cluster, 0, name)));
         join_all(devices.iter().map(contact)).await;
-        let token = cluster.ctl(&["token", "create", "--for", "/m2m"], 0).await.expect("a token");
-        let authorization = format!("Bearer {}", token.trim());
-        let headers = [("authorization", authorization.as_str()), ("content-type", "application/json")];
         let elements = |pairs: &[(&str, &str)]| -> Value {
             pairs.iter().map(|(name, text)| (format!("{{urn:banyan:campaign}}{name}"), json!(text))).collect()
         };
@@ -147,7 +170,6 @@ fn a_campaign_with_the_progress_of_release_0_4_0_continues() {
             ("names", "1/next/"),
         ]);
         progress["id"] = json!("progress");
-        let mut operator = Device::new(cluster.edges(), "");
         for (method, path, body, status) in [
             ("POST", "", json!({ "mgmtObj": campaign }), 201),
             ("POST", "/old", json!({ "parameters": progress }), 201),
@@ -159,11 +181,8 @@ fn a_campaign_with_the_progress_of_release_0_4_0_continues() {
             ),
         ] {
             let path = format!("/m2m/scls/mgmtObjs{path}");
-            expect(
-                &path,
-                status,
-                operator.request(method, &path, &headers, body.to_string().as_bytes()).await,
-            );
+            let reply = as_operator(&cluster, method, &path, body).await;
+            assert_eq!(reply.status, status, "{path}: {}", reply.text());
         }
         eventually(TIMEOUT, async || {
             join_all(devices.iter().map(contact)).await;
@@ -203,24 +222,20 @@ fn a_campaign_reaches_each_sleeping_device_at_its_first_contact_while_leaders_an
         assert!(written < 50.0, "{written} log entries while all devices wait");
 
         // Only the first stage is open during the first day, because its results arrive at the end of that day.
-        let day = stream::iter(&devices).for_each_concurrent(SESSIONS_MAX, async |device| {
-            // An overloaded edge responds with 503, and a device then repeats its session.
-            let boot = async || device.session(["1 BOOT"]).await.map_err(|error| format!("{error:?}"));
-            eventually(TIMEOUT, boot).await;
-        });
-        day.await;
+        let boot = |device| session(device, vec!["1 BOOT".into()]);
+        stream::iter(&devices).for_each_concurrent(SESSIONS_MAX, boot).await;
         let first_stage = until_campaign(&cluster, "c", json!({ "succeeded": 0 })).await;
         // The split separates running devices from their tally.
         ctl(&cluster, &format!("shard split {} --wait-s 60", cluster.shard("/m2m/scls/box-00002").await))
             .await;
-        let mut received = 0_usize;
-        for device in &devices {
+        let report = async |device: &CwmpBox| {
             let events = device.act().await;
             if !events.is_empty() {
-                received += 1;
-                device.session(events).await.expect("a session");
+                session(device, events).await;
             }
-        }
+        };
+        stream::iter(&devices).for_each_concurrent(SESSIONS_MAX, report).await;
+        let received: usize = devices.iter().map(downloads).sum();
         assert!(received.abs_diff(count / 10) <= count / 100, "{received} devices: {first_stage}");
         until_campaign(&cluster, "c", json!({ "succeeded": received, "stage": 100 })).await;
         sleep(Duration::from_secs(1)).await;
@@ -240,26 +255,8 @@ fn a_campaign_reaches_each_sleeping_device_at_its_first_contact_while_leaders_an
         };
         tokio::join!(day, kills);
 
-        // A command is sent at most once, so one whose edge dies between marking and sending it is lost, and stays running.
-        assert_eq!(devices.iter().map(downloads).max(), Some(1));
-        let mut lost: Vec<&String> = names
-            .iter()
-            .zip(&devices)
-            .filter(|(_, device)| downloads(device) == 0)
-            .map(|(name, _)| name)
-            .collect();
-        lost.sort();
-        eprintln!(
-            "{count} devices, {received} in the first stage, {} commands lost with their edges",
-            lost.len()
-        );
-        assert!(lost.len() <= KILLS * SESSIONS_MAX, "{lost:?}");
-        until_campaign(
-            &cluster,
-            "c",
-            json!({ "succeeded": count - lost.len(), "running": lost.len(), "pending": 0 }),
-        )
-        .await;
-        assert_eq!(names_where(&cluster, "campaign:c=running").await.iter().collect::<Vec<_>>(), lost);
+        let counts = names.iter().zip(devices.iter().map(downloads));
+        assert_eq!(counts.filter(|(_, downloads)| *downloads != 1).collect::<Vec<_>>(), []);
+        until_campaign(&cluster, "c", json!({ "state": "finished", "succeeded": count, "failed": 0 })).await;
     });
 }

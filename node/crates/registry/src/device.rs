@@ -114,11 +114,16 @@ pub fn node(id: &str) -> M2mNodeId {
     M2mNodeId(std::array::from_fn(|at| digest.as_ref()[at]))
 }
 
-/// Returns the scl that represents a new managed device.
-pub fn new_scl(name: &str, protocol: Protocol) -> Representation {
+/// Returns the `link` of a managed device's scl.
+pub fn link(name: &str) -> String {
     // A device has no resources of its own, so the link only has to be unique. Host names ignore case, and names do not.
     let host = HEXLOWER.encode(&digest::digest(&digest::SHA256, name.as_bytes()).as_ref()[..16]);
-    let link = format!("http://{host}.invalid/m2m");
+    format!("http://{host}.invalid/m2m")
+}
+
+/// Returns the scl that represents a new managed device.
+pub fn new_scl(name: &str, protocol: Protocol) -> Representation {
+    let link = link(name);
     // ETSI M2M has no value for LwM2M.
     let protocol = if protocol == Protocol::Tr069 { "BBF_TR069" } else { "OMA_DM" };
     let mut scl = Representation::new(ResourceType::Scl);

@@ -166,9 +166,9 @@ impl NewDevice {
             mode: mode.into(),
             secrets: self.secret_values.clone(),
             enrollment: self.enrollment.clone().map(secrets::plain),
-            created_scl: false,
             keeps_block: self.keeps_block,
             removed_logins: self.removed_logins.iter().map(|kind| (*kind).into()).collect(),
+            ..v1::PutDevice::default()
         };
         v1::RegistryOperation {
             name: self.name.clone(),

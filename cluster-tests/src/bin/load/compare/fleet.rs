@@ -1,10 +1,12 @@
 //! `load compare fleet`: what the device registry costs as a fleet of MQTT devices grows. Only the count of all devices
 //! should grow with it.
 
+pub(super) mod costs;
+
 use std::fmt::Write as _;
 use std::fs;
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, TryStreamExt, future::try_join_all, stream};
@@ -14,7 +16,7 @@ use tokio::time::{sleep, timeout};
 use super::{all_of, text};
 use crate::report::row;
 use crate::work::{HttpWorker, Work, set_up};
-use cluster_tests::binaries;
+use cluster_tests::binaries::{self, Binaries};
 use cluster_tests::cluster::{Cluster, Config};
 use cluster_tests::device::Device;
 use cluster_tests::metrics::Metrics;
@@ -38,7 +40,7 @@ type Column = Vec<(&'static str, String)>;
 
 /// Grows a fleet to each size in turn, and prints a column for each.
 pub(super) async fn run(directory: &Path, sizes: &[u64], shards: u64) -> Result<(), String> {
-    let mut fleet = Fleet::start(directory, shards).await?;
+    let mut fleet = Fleet::start(binaries::build(), directory.join("fleet"), shards).await?;
     let mut columns = Vec::new();
     for size in sizes {
         if *size < fleet.size + CONNECTED + BYSTANDERS {
@@ -68,11 +70,11 @@ struct Fleet {
 }
 
 impl Fleet {
-    async fn start(directory: &Path, shards: u64) -> Result<Fleet, String> {
-        let folder = Some(directory.join("fleet"));
+    async fn start(binaries: &Binaries, folder: PathBuf, shards: u64) -> Result<Fleet, String> {
+        let folder = Some(folder);
         let config = Config { shards, folder, edges: 3, log: "warn".to_owned(), ..Config::default() };
         let mut cluster =
-            Cluster::prepare(binaries::build(), Config { tokens: true, keys: true, mqtt: true, ..config });
+            Cluster::prepare(binaries, Config { tokens: true, keys: true, mqtt: true, ..config });
         let file = cluster.folder().join(format!("edge-{OPEN_EDGE}.toml"));
         fs::write(&file, format!("open = true\n{}", fs::read_to_string(&file).map_err(text)?))
             .map_err(text)?;
@@ -95,16 +97,9 @@ impl Fleet {
             row("create", &mut workers, &all_of(&self.cluster), Duration::from_secs(5)).await?;
         let create_us = creates.cpu_us_per_request.unwrap_or_default();
 
-        let mut lines = "name,password,model,region,pilot\n".to_owned();
-        for number in self.size..size {
-            let pilot = if number < MATCHES { "yes" } else { "" };
-            writeln!(lines, "{},{},M{},r{},{pilot}", name(number), password(number), number % 7, number % 50)
-                .map_err(text)?;
-        }
-        let file = self.cluster.folder().join("devices.csv");
-        fs::write(&file, lines).map_err(text)?;
+        let file = self.write_file(self.size..size)?;
         let (cpu, start) = (self.settled_cpu().await?, Instant::now());
-        self.cluster.ctl(&["device", "import", &file.to_string_lossy(), "--protocol", "mqtt"], 0).await?;
+        self.import_file(&file, "mqtt").await?;
         let added = (size - self.size) as f64;
         let rate = added / start.elapsed().as_secs_f64();
         let import_us = micros(self.settled_cpu().await? - cpu) / added;
@@ -113,6 +108,26 @@ impl Fleet {
         column.push(("import: CPU per device", format!("{import_us:.0} µs")));
         column.push(("import: relative to a create", format!("{:.1}", import_us / create_us)));
         Ok(())
+    }
+
+    /// Writes the device file for these numbers.
+    fn write_file(&self, numbers: Range<u64>) -> Result<PathBuf, String> {
+        let mut lines = "name,password,model,region,pilot\n".to_owned();
+        for number in numbers {
+            let pilot = if number < MATCHES { "yes" } else { "" };
+            writeln!(lines, "{},{},M{},r{},{pilot}", name(number), password(number), number % 7, number % 50)
+                .map_err(text)?;
+        }
+        let file = self.cluster.folder().join("devices.csv");
+        fs::write(&file, lines).map_err(text)?;
+        Ok(file)
+    }
+
+    async fn import_file(&self, file: &Path, protocol: &str) -> Result<(), String> {
+        self.cluster
+            .ctl(&["device", "import", &file.to_string_lossy(), "--protocol", protocol], 0)
+            .await
+            .map(drop)
     }
 
     async fn search(&self, column: &mut Column) -> Result<(), String> {

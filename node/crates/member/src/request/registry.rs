@@ -1,6 +1,6 @@
 //! The device registry at a shard's leader (docs/decisions/0095).
 //!
-//! `write` executes batches and `query` reads. Only the leader knows `presence`, which devices are online, and the newest events of
+//! `write` executes batches, `scls` creates the scls of new devices, and `query` reads. Only the leader knows `presence`, which devices are online, and the newest events of
 //! their `histories`. `rollouts` finds the open campaigns, and `attempts` gives a device their commands.
 //! `secret_values` seals and opens the desired values that are secrets.
 
@@ -9,6 +9,7 @@ mod histories;
 mod presence;
 mod query;
 mod rollouts;
+mod scls;
 mod sealed_arguments;
 mod secret_values;
 mod subscribers;

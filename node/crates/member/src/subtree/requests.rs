@@ -17,6 +17,7 @@ mod aggregation;
 mod batch_limit;
 mod content_size;
 mod device_records;
+mod device_scls;
 mod discover;
 mod explain;
 mod fleet;

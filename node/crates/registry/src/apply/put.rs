@@ -1,8 +1,8 @@
-//! Adds a device, and claims its login names.
+//! Adds a device, and claims its login names and the link of its scl.
 
 use super::{Applied, Context, access::replace_secret, enroll::enroll, is, rejection, result, sealed};
 use crate::{Protocol, device, records, secret_values, values};
-use banyan_model::TreeView;
+use banyan_model::{TreeView, key::Key, links, record::Record};
 use banyan_proto::v1::{self, LoginKind, PutMode, RegistryStatus};
 
 impl<V: TreeView> Context<'_, V> {
@@ -64,6 +64,21 @@ impl<V: TreeView> Context<'_, V> {
             }
         }
         Ok(result(RegistryStatus::Changed))
+    }
+
+    /// Adds the link of a device's scl to the link index, unless an entry of another SCL overlaps it.
+    pub(super) fn link(&mut self, name: &str) -> Applied<V> {
+        let link = device::link(name);
+        let status = match links::overlapping(self.tree.view(), &link, 2)?.as_slice() {
+            [] => {
+                let at = u64::try_from(self.now()).unwrap_or(0);
+                self.tree.put(Key::link(&links::place(&link), &link, name), Record::Pointer(at));
+                RegistryStatus::Created
+            }
+            [own] if own.id == name && own.uri == link => RegistryStatus::Unchanged,
+            _ => RegistryStatus::Taken,
+        };
+        Ok(result(status))
     }
 }
 

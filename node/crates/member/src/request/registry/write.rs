@@ -8,9 +8,7 @@ use crate::{
     request::{Kind, RequestRouter, pending, response_of},
     subtree::{ShardError, ShardHandle},
 };
-use banyan_model::{
-    Body, Entity, Method, Path, RequestId, RequestPrimitive, StatusCode, internal::Reason, placement::ShardId,
-};
+use banyan_model::{Body, RequestId, placement::ShardId};
 use banyan_proto::{
     convert,
     release::LaterFeature,
@@ -27,12 +25,8 @@ use banyan_registry::{
     secret_values, secrets,
 };
 use bytes::Bytes;
-use futures_util::{StreamExt, stream};
 use prost::Message;
 use std::time::Instant;
-
-/// Maximum number of scls that are created concurrently for one batch.
-const CREATIONS_MAX: usize = 64;
 
 impl RequestRouter {
     pub(in crate::request) fn registry_batch(
@@ -112,8 +106,10 @@ impl RequestRouter {
             None => {
                 let mut expected = shard.try_operations(operations.clone())?;
                 for (operation, result) in operations.iter_mut().zip(&mut expected) {
-                    if matches!(operation.kind, Some(Operation::Put(_) | Operation::Claim(_)))
-                        && result.status() == RegistryStatus::Created
+                    if matches!(
+                        operation.kind,
+                        Some(Operation::Put(_) | Operation::Claim(_) | Operation::Link(_))
+                    ) && result.status() == RegistryStatus::Created
                         && let Err(full) = shard.check_disk_space()
                     {
                         *result = rejection(full.info);
@@ -123,8 +119,8 @@ impl RequestRouter {
                 if batch.is_dry_run {
                     return Ok(expected);
                 }
-                let has_created = self.create_scls(shard, operations, &expected, deadline).await?;
-                if has_created || expected.iter().any(is_change) {
+                let has_new_scls = self.add_scls(shard, operations, &expected, deadline).await?;
+                if has_new_scls || expected.iter().any(is_change) {
                     results_of(shard.apply_batch(id, batch.clone()).await?)?
                 } else {
                     expected
@@ -216,57 +212,6 @@ impl RequestRouter {
             }
         }
         Ok(())
-    }
-
-    /// Creates the missing scls of managed devices with ordinary requests. Returns true if there were any.
-    async fn create_scls(
-        &self,
-        shard: &ShardHandle,
-        operations: &mut [v1::RegistryOperation],
-        expected: &[v1::RegistryResult],
-        deadline: Instant,
-    ) -> Result<bool, Failure> {
-        let mut requests = Vec::new();
-        for (index, (operation, result)) in operations.iter().zip(expected).enumerate() {
-            let protocol = Protocol::stored(&result.protocol);
-            if matches!(operation.kind, Some(Operation::Put(_)))
-                && protocol.is_managed()
-                && shard.resource(&protocol.path(&operation.name))?.is_none()
-            {
-                requests.push((index, creation(&operation.name, protocol, Entity(shard.scl().base.clone()))));
-            }
-        }
-        let has_created = !requests.is_empty();
-        let create = |(index, request)| {
-            let written = self.write_locally(request, shard.id(), RequestId::default(), deadline);
-            async move { (index, written.await) }
-        };
-        let mut outcomes = stream::iter(requests).map(create).buffer_unordered(CREATIONS_MAX);
-        while let Some((index, written)) = outcomes.next().await {
-            let operation: &mut v1::RegistryOperation = &mut operations[index];
-            match (
-                written.map_err(|_| ShardError::busy("failed to create the scl of a device"))?,
-                &mut operation.kind,
-            ) {
-                (Ok(()), Some(Operation::Put(put))) => put.created_scl = true,
-                (Err(full), kind) if Reason::DiskFull.matches(&full.info) => {
-                    *kind = Some(Operation::Decided(rejection(full.info)));
-                }
-                (Err(refusal), kind) => {
-                    // A concurrent attempt of the same batch may have created it.
-                    if refusal.status != StatusCode::Conflict
-                        || shard.resource(&Protocol::Tr069.path(&operation.name))?.is_none()
-                    {
-                        *kind = Some(Operation::Decided(rejection(format!(
-                            "cannot create the scl: {}",
-                            refusal.info
-                        ))));
-                    }
-                }
-                (Ok(()), _) => {}
-            }
-        }
-        Ok(has_created)
     }
 
     /// Sends notices to the key group, and deletes them.
@@ -362,10 +307,4 @@ fn results_of(response: Bytes) -> Result<Vec<v1::RegistryResult>, ShardError> {
     results
         .map(|all| all.results)
         .ok_or(ShardError::OutcomeUnknown("cannot decode the shard's response to the write"))
-}
-
-/// Returns the request that creates a device's scl.
-fn creation(name: &str, protocol: Protocol, entity: Entity) -> RequestPrimitive {
-    let request = RequestPrimitive::new(Method::Create, Path::scl_base().child("scls"), entity);
-    RequestPrimitive { body: Body::Representation(device::new_scl(name, protocol)), ..request }
 }

@@ -403,7 +403,7 @@ fn acknowledgement(reply: Bytes) -> Bytes {
     reply
 }
 
-fn decide(
+pub(super) fn decide(
     shard: &Arc<Inner>,
     view: &View<'_>,
     mut request: RequestPrimitive,

@@ -7,6 +7,7 @@ use super::{
     clock::Clock,
     merge_state,
     read_cache::ReadCache,
+    registry_entry,
     restore_entry::RestoreEntry,
     split_state::{self, ELSEWHERE},
     territory::{OwnedSlots, Territory},
@@ -166,11 +167,8 @@ impl ShardReplica {
             }
             ShardEntry::Restore(entry) => entry.apply(staged, &self.scl, *newest, journal),
             ShardEntry::Registry(entry) => {
-                let v1::RegistryEntry { session, sequence, acked_below, batch, .. } = *entry;
-                let id = RequestId { session, sequence, acked_below };
-                let owns = |slot| staged.below().answers_for(slot);
-                let place = Place { scl: &self.scl, at: *newest, owns: &owns };
-                banyan_registry::apply::apply(&*staged, place, id, batch.unwrap_or_default(), journal)
+                let outcome = registry_entry::apply(staged, &self.scl, *newest, *entry, journal);
+                Ok(outcome.map_err(|error| with_causes(&error))?)
             }
         };
         let Outcome { response, replayed, reply: recorded, changes, effects: caused } =
@@ -301,7 +299,7 @@ impl ShardEntry {
     }
 }
 
-fn stage(staged: &mut StagedView<'_>, changes: Vec<Change>) {
+pub(super) fn stage(staged: &mut StagedView<'_>, changes: Vec<Change>) {
     for change in changes {
         match change {
             Change::Put { key, record, new } => staged.put(&key, record, new),
