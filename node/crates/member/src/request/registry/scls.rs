@@ -28,6 +28,8 @@ impl RequestRouter {
         let mut requests = Vec::new();
         for (index, (operation, result)) in operations.iter_mut().zip(expected).enumerate() {
             let v1::RegistryOperation { name, kind: Some(Operation::Put(put)) } = operation else { continue };
+            // Only the leader may put a command into the log.
+            put.scl_command.clear();
             let protocol = Protocol::stored(&result.protocol);
             if !protocol.is_managed() || shard.resource(&protocol.path(name))?.is_some() {
                 continue;
