@@ -47,6 +47,17 @@ pub(super) fn rows<'a>(mut rows: sled::Iter, reverse: bool, entry: fn(IVec, IVec
     cursor(move || Some(step(&mut rows, reverse)?.map(|(key, value)| entry(key, value)).map_err(Into::into)))
 }
 
+/// Returns a cursor over the heads in one run.
+pub(super) fn run<'a>(run: Rc<Run>, keys: Range<&[u8]>, reverse: bool) -> Cursor<'a> {
+    let mut rows = indexes(&run, &keys);
+    cursor(move || Some(Ok(Entry::InRun(step(&mut rows, reverse)?, Rc::clone(&run)))))
+}
+
+fn indexes(run: &Run, keys: &Range<&[u8]>) -> Range<usize> {
+    let [start, end] = [keys.start, keys.end].map(|key| run.search(key).unwrap_or_else(|index| index));
+    start..end
+}
+
 /// Returns a cursor over the heads in a lane.
 pub(super) fn runs<'a>(db: &sled::Db, lane: Lane, keys: Range<&'a [u8]>, reverse: bool) -> Cursor<'a> {
     let end = lane.key(keys.end);
@@ -67,9 +78,8 @@ pub(super) fn runs<'a>(db: &sled::Db, lane: Lane, keys: Range<&'a [u8]>, reverse
                 Ok(run) => run,
                 Err(error) => return Some(Err(error)),
             };
-            let [start, end] =
-                [keys.start, keys.end].map(|key| run.search(key).unwrap_or_else(|index| index));
-            current = Some((run, start..end));
+            let rows = indexes(&run, &keys);
+            current = Some((run, rows));
         }
     })
 }

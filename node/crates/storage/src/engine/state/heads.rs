@@ -38,6 +38,17 @@ impl SledState {
     /// Returns the cursors that together have all heads of a range.
     pub(super) fn heads<'a>(&self, from: &'a [u8], to: &'a [u8], reverse: bool) -> Vec<Cursor<'a>> {
         let only_lane = Lane::of_range(from, to);
+        if only_lane == Some(Lane::Records)
+            && self.has_runs.load(Ordering::Acquire)
+            && self.is_converted.load(Ordering::Acquire)
+        {
+            // Most such ranges are empty or short, and then cost as much as one key. The cursors below report an error.
+            match self.run(Lane::Records, from) {
+                Ok(None) => return Vec::new(),
+                Ok(Some(run)) if to <= run.bound() => return vec![cursor::run(run, from..to, reverse)],
+                _ => {}
+            }
+        }
         let mut cursors = Vec::with_capacity(4);
         if only_lane.is_none() || !self.is_converted.load(Ordering::Acquire) {
             cursors.push(cursor::rows(self.db.range(head_key(from)..head_key(to)), reverse, Entry::Plain));
