@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 pub const DESIRED: &str = "desired";
 /// The container, and the topic, on which a device reports its values.
 pub const REPORTED: &str = "reported";
-/// The member that lists the keys of the secrets, which a stored document leaves out.
+/// The last member of a stored document, which lists the keys of the secrets that the document leaves out.
 pub(crate) const SECRETS: &str = "$secrets";
 /// Replaces a reported value that quotes a secret. It is not a mask, so the key's later values are stored again.
 const QUOTED_SECRET: &str = "(withheld: it quotes a secret)";
@@ -33,7 +33,9 @@ pub fn desired(desired: &[v1::DesiredValues]) -> (String, u64) {
         let keys: Value = secrets.iter().map(|secret| secret.key.as_str()).collect();
         members.push(member(SECRETS, &keys.to_string()));
     }
-    let document = format!("{{{}}}", members.join(","));
+    // The space keeps an ordinary value with that key from looking like the list.
+    let is_ambiguous = secrets.is_empty() && others.last().is_some_and(|last| last.key == SECRETS);
+    let document = format!("{{{}{}}}", members.join(","), if is_ambiguous { " " } else { "" });
     let masks = secrets.iter().map(|secret| secret.value.as_str());
     let digest =
         if members.is_empty() { 0 } else { presets::digest([document.as_str()].into_iter().chain(masks)) };
@@ -56,27 +58,25 @@ pub fn names_secrets(document: &[u8]) -> bool {
     split_secrets(document).is_some()
 }
 
-/// Returns the other members of a document on `desired`, and the keys of its secrets.
-fn split_secrets(document: &[u8]) -> Option<(BTreeMap<String, &RawValue>, Vec<String>)> {
+/// Returns a document on `desired` up to the list of its secrets, and their keys.
+fn split_secrets(document: &[u8]) -> Option<(&str, Vec<String>)> {
     if !may_name_secrets(document) {
         return None;
     }
-    let mut members: BTreeMap<String, &RawValue> = serde_json::from_slice(document).ok()?;
-    let keys = serde_json::from_str(members.remove(SECRETS)?.get()).ok()?;
-    Some((members, keys))
+    let document = serde_json::from_slice::<&RawValue>(document).ok()?.get();
+    let (others, list) = document.strip_suffix('}')?.rsplit_once(&format!("\"{SECRETS}\":"))?;
+    let keys = serde_json::from_str(list).ok()?;
+    others.ends_with(['{', ',']).then_some((others, keys))
 }
 
 /// Returns a document on `desired` as its device receives it, with the current values of the secrets that it names; `None` if it
 /// names none. A key that is no longer a secret is left out, because a newer document follows.
 pub fn with_secrets(document: &[u8], opened: &v1::OpenedSecrets) -> Option<String> {
-    let (members, keys) = split_secrets(document)?;
-    let secrets = opened.values.iter().filter(|secret| secret.key != SECRETS && keys.contains(&secret.key));
-    let members: Vec<String> = members
-        .iter()
-        .map(|(key, json)| member(key, json.get()))
-        .chain(secrets.map(|secret| member(&secret.key, &secret.value)))
-        .collect();
-    Some(format!("{{{}}}", members.join(",")))
+    let (others, keys) = split_secrets(document)?;
+    let secrets = opened.values.iter().filter(|secret| keys.contains(&secret.key));
+    let members: Vec<String> = secrets.map(|secret| member(&secret.key, &secret.value)).collect();
+    let others = if members.is_empty() { others.trim_end_matches(',') } else { others };
+    Some(format!("{others}{}}}", members.join(",")))
 }
 
 /// Returns a message on `reported` as it may be stored; `None` if it has no secret. A secret that has its desired value becomes the

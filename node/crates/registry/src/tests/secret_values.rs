@@ -91,3 +91,24 @@ fn a_preset_warns_if_only_reported_facts_select_the_recipients_of_a_secret() {
         assert_eq!(secret_values::warnings(&preset).len(), count, "{preset:?}");
     }
 }
+
+#[test]
+fn an_ordinary_value_with_the_key_of_the_list_of_secrets_reaches_its_device() {
+    for (values, has_secret, expected) in [
+        (&[r#"$secrets=["pin"]"#][..], false, r#"{"$secrets":["pin"] }"#),
+        (&[r#"$secrets=["pin"]"#, r#"z=["a"]"#], false, r#"{"$secrets":["pin"],"z":["a"]}"#),
+        (&[r#"x"$secrets=["pin"]"#], false, r#"{"x\"$secrets":["pin"]}"#),
+        (&[r#"$secrets=["x"]"#], true, r#"{"$secrets":["x"],"pin":"4711"}"#),
+    ] {
+        let mut shard = Shard::default();
+        shard.put("a", Protocol::Mqtt, "password", PutMode::Import);
+        if has_secret {
+            shard.set_one(sealed("pin", "4711", 0));
+        }
+        let presets = presets(&[("p", &[], 100, values)]);
+        let record = shard.record("a");
+        let (document, _) = documents::desired(&presets.desired(&record));
+        let whole = documents::with_secrets(document.as_bytes(), &opened(&presets, &record));
+        assert_eq!(whole.unwrap_or(document), expected);
+    }
+}
