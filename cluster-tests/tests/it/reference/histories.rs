@@ -220,6 +220,8 @@ fn repeated_failures_and_unknown_clients_cause_no_write_per_attempt() {
         let written = stored().await - before;
         assert!(written < 50.0, "{} attempts wrote {written} entries", 2 * ATTEMPTS);
         assert_eq!(site.edges[0].metrics().await.sum("banyan_edge_mqtt_logins_rejected_total"), Some(400.0));
+        let listed = &ctl_json(&site, "device rejected")["strangers"][0];
+        assert_eq!((&listed["user"], &listed["why"]), (&json!("plug"), &json!("wrong password or key")));
     });
 }
 

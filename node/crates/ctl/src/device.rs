@@ -5,6 +5,7 @@ mod import;
 mod list;
 mod outcome;
 mod record;
+mod rejected;
 pub(crate) mod root_keys;
 mod scls;
 mod secrets;
@@ -13,7 +14,6 @@ mod wide;
 
 use crate::{
     CtlError, NodeArguments, client,
-    edges::{connected, time},
     output::Output,
     registry::{self, failed},
     table::{or_dash, table},
@@ -25,13 +25,13 @@ use banyan_model::{
     query::{DEVICE_INFO, OpenCommand},
 };
 use banyan_program::clock;
-use banyan_proto::v1::{ClientSelector, DeviceView, RefusedDevice};
+use banyan_proto::v1::{ClientSelector, DeviceView};
 use banyan_registry::{Protocol, commands};
 use clap::{Args, Subcommand};
 use list::List;
 use serde::Serialize;
 use serde_json::json;
-use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 use tokio::time::Instant;
 
 /// Polling interval for a running command.
@@ -102,7 +102,7 @@ pub(crate) enum Command {
     ///
     /// Example: banyan ctl device set box-7 Device.WiFi.SSID.1.SSID=cellar
     Set(Edits),
-    /// List the clients that the edges recently rejected, including those that are not in the registry
+    /// List the devices whose logins or messages are rejected, and the unknown clients that the edges recently rejected
     #[command(name = "rejected", alias = "strangers")]
     Strangers(NodeArguments),
     /// Execute a command on a device and wait until it completes
@@ -150,7 +150,7 @@ pub(crate) async fn run(command: Command, output: Output) -> Result<(), CtlError
         Command::Delete(named) => access::delete(named, output).await,
         Command::Label(labels) => wide::label(labels, output).await,
         Command::Set(edits) => access::set(edits, output).await,
-        Command::Strangers(node) => strangers(&node, output).await,
+        Command::Strangers(node) => rejected::list(&node, output).await,
         Command::Run(run) => execute(run, output).await,
     }
 }
@@ -284,39 +284,6 @@ async fn open_session(
     };
     output.print(json!({ "opened": true, "messages": messages }), || {
         if is_traced { messages.clone() } else { format!("{scl} opened a session\n") }
-    })
-}
-
-async fn strangers(node: &NodeArguments, output: Output) -> Result<(), CtlError> {
-    let (edges, _) = connected(node).await?;
-    // Deduplicate the entries: each edge reports to several members, and a device may try several edges.
-    let mut latest: BTreeMap<(String, String, String), RefusedDevice> = BTreeMap::new();
-    let listed = edges.into_iter().filter_map(|edge| edge.report).flat_map(|report| report.refused_devices);
-    for device in listed.filter(|device| !wakes::is_failure(device)) {
-        let key = (device.oui.clone(), device.serial_number.clone(), device.source.clone());
-        let newest = latest.entry(key).or_default();
-        if device.at_ms >= newest.at_ms {
-            *newest = device;
-        }
-    }
-    let mut devices: Vec<RefusedDevice> = latest.into_values().collect();
-    devices.sort_by_key(|device| Reverse(device.at_ms));
-    let at = |device: &RefusedDevice| time(device.at_ms);
-    let json = |device: &RefusedDevice| {
-        json!({
-            "at": at(device), "manufacturer": device.manufacturer, "oui": device.oui, "serial_number": device.serial_number,
-            "user": device.user, "source": device.source, "why": device.why,
-        })
-    };
-    let devices_json: Vec<_> = devices.iter().map(json).collect();
-    output.print(json!({ "strangers": devices_json }), || {
-        let row = |device: &RefusedDevice| {
-            let of = [&device.manufacturer, &device.oui, &device.serial_number, &device.user, &device.source];
-            let cells = of.into_iter().map(|text| or_dash(text));
-            [at(device)].into_iter().chain(cells).chain([device.why.clone()]).collect()
-        };
-        let header = ["LAST SEEN", "MANUFACTURER", "OUI", "SERIAL", "USER", "FROM", "REASON"];
-        table(&header, devices.iter().map(row).collect())
     })
 }
 
