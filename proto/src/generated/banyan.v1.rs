@@ -2524,6 +2524,9 @@ pub struct CampaignResult {
     /// The time of the last change of `state`.
     #[prost(sint64, tag = "9")]
     pub at_ms: i64,
+    /// The attempts since the operator's last retry that were lost with their sessions, and have not counted as failures.
+    #[prost(uint32, tag = "10")]
+    pub undelivered: u32,
 }
 /// Changes to the numbers of results. A split can separate a tally from its results, so only the sum of all tallies has a meaning.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2844,6 +2847,19 @@ pub struct RegistryBatch {
     /// Set by the leader once the shard uses the feature `fleet-operations`, whose fields and rules apply only then.
     #[prost(bool, tag = "4")]
     pub has_fleet_operations: bool,
+    /// Set by the leader if an operation has `needs_scl`.
+    #[prost(message, optional, tag = "5")]
+    pub scl_template: ::core::option::Option<SclTemplate>,
+}
+/// What the scls that a batch creates have in common (docs/decisions/0147).
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SclTemplate {
+    /// The attributes of one of them, with the leader's defaults.
+    #[prost(message, optional, tag = "1")]
+    pub attributes: ::core::option::Option<Representation>,
+    /// True if sclBase may have a subscription that needs an event for each scl.
+    #[prost(bool, tag = "2")]
+    pub names_members: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RegistryOperation {
@@ -2962,9 +2978,9 @@ pub struct PutDevice {
     /// True if the operation `link` has succeeded for the device.
     #[prost(bool, tag = "12")]
     pub has_link: bool,
-    /// Set by the leader: the command that creates the device's scl in the same log entry.
-    #[prost(bytes = "bytes", tag = "13")]
-    pub scl_command: ::prost::bytes::Bytes,
+    /// Set by the leader: the operation creates the device's scl from the batch's template.
+    #[prost(bool, tag = "13")]
+    pub needs_scl: bool,
 }
 /// `replaces` is a device that the login name points to, although its record does not have that name.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -103,6 +103,7 @@ const MESSAGES: &[(&str, Again)] = &[
     ("Actor", again::<v1::Actor>),
     ("AuditRecord", again::<v1::AuditRecord>),
     ("RegistryBatch", again::<v1::RegistryBatch>),
+    ("SclTemplate", again::<v1::SclTemplate>),
     ("RegistryOperation", again::<v1::RegistryOperation>),
     ("NewSecret", again::<v1::NewSecret>),
     ("PutDevice", again::<v1::PutDevice>),

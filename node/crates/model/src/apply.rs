@@ -34,6 +34,7 @@ mod reply;
 mod resource_change;
 pub(crate) mod restore;
 mod retained;
+pub(crate) mod scl_batch;
 mod series;
 mod shared_bodies;
 mod staged;

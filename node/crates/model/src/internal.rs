@@ -3,6 +3,7 @@
 pub use crate::access::readers::{ReaderId, Readers};
 pub use crate::access::remote::qualify_holders;
 pub use crate::apply::redate::{is_being_redated, needs_redating, redate, start_request};
+pub use crate::apply::scl_batch::SclBatch;
 pub use crate::outbox_body::{load as load_body, payload_size, shared_size as shared_body_size};
 pub use crate::percent::percent_decode;
 pub use crate::query::discover::{HiddenRange, Viewer, discover_as, paged::discover_paged_as};
@@ -68,6 +69,11 @@ pub fn visits_following<V: crate::TreeView>(
 /// Returns the key of a container's index of names.
 pub fn name_index_key(container: &crate::Path) -> crate::key::Key {
     crate::key::Key::name_index(container)
+}
+
+/// Returns all entries of the link index at a [place](crate::links::place).
+pub fn links_at(place: &crate::Path) -> crate::key::Range {
+    crate::key::Range::links_at(place)
 }
 
 /// Returns the resource or collection that has this key; `None` for any other key.

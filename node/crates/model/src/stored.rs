@@ -3,6 +3,7 @@
 
 pub(crate) mod deletion;
 pub mod envelope;
+mod implicit;
 pub mod key;
 pub mod late;
 pub mod late_group;

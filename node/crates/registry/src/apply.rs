@@ -15,6 +15,7 @@ use crate::{Protocol, audit, device, records, secret_values, wildcards};
 use banyan_model::{
     Body, Path, RequestId, ResponsePrimitive, Scl, StatusCode, Timestamp, TreeView,
     apply::{Journal, Outcome, Transaction, repeated},
+    internal::SclBatch,
     key::Key,
     links,
     path::Slot,
@@ -160,16 +161,20 @@ struct Context<'a, V> {
     place: Place<'a>,
     /// Without the feature, a batch must have the same effect as on a replica of release 0.4.0.
     has_fleet_operations: bool,
+    scls: Option<SclBatch>,
 }
 
 impl<'a, V: TreeView> Context<'a, V> {
     fn new(view: &'a V, place: Place<'a>, journal: &Journal) -> Context<'a, V> {
         let tree = Transaction::unordered(view, place.scl, place.at, journal);
-        Context { tree, place, has_fleet_operations: false }
+        Context { tree, place, has_fleet_operations: false, scls: None }
     }
 
     fn run_all(&mut self, batch: v1::RegistryBatch) -> Result<Vec<v1::RegistryResult>, V::Error> {
         self.has_fleet_operations = batch.has_fleet_operations;
+        self.scls = batch.scl_template.and_then(|template| {
+            Some(SclBatch::new(template.attributes?.try_into().ok()?, template.names_members))
+        });
         let mut results = Vec::with_capacity(batch.operations.len());
         let mut first_change = None;
         let mut devices = Vec::new();

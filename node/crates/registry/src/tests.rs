@@ -40,8 +40,8 @@ impl Shard {
         let batch = v1::RegistryBatch {
             operations: vec![v1::RegistryOperation { name: name.to_owned(), kind: Some(kind) }],
             audit: Some(v1::AuditRecord { id: self.now_ms.cast_unsigned(), ..Default::default() }),
-            is_dry_run: false,
             has_fleet_operations: !self.is_mixed,
+            ..Default::default()
         };
         let place = Place { scl: &scl(), at: Timestamp(self.now_ms), owns: &|_| true };
         let outcome =

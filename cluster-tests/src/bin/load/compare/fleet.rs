@@ -70,8 +70,8 @@ struct Fleet {
 }
 
 impl Fleet {
-    async fn start(binaries: &Binaries, folder: PathBuf, shards: u64) -> Result<Fleet, String> {
-        let folder = Some(folder);
+    async fn start(binaries: &Binaries, directory: PathBuf, shards: u64) -> Result<Fleet, String> {
+        let folder = Some(directory);
         let config = Config { shards, folder, edges: 3, log: "warn".to_owned(), ..Config::default() };
         let mut cluster =
             Cluster::prepare(binaries, Config { tokens: true, keys: true, mqtt: true, ..config });

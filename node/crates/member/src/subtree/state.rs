@@ -21,7 +21,6 @@ mod instance_cache;
 #[cfg(test)]
 mod name_tests;
 mod record_cache;
-mod registry_entry;
 mod reply_cache;
 mod subscription_lists;
 mod summary_cache;

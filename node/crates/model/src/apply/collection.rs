@@ -25,15 +25,7 @@ pub(super) fn member_changed<V: TreeView>(
     member: &Resource,
     is_created: bool,
 ) -> Result<(), V::Error> {
-    let name = member.path.name().unwrap_or_default();
-    let root = SubtreeRoot::Named { collection, name: name.to_owned() };
-    let entry = Key::listed(collection, name);
-    if is_created {
-        writer.staged.put(entry, Record::Listed { slot: root.slot() });
-    } else {
-        writer.staged.delete(entry);
-    }
-    writer.effect(Effect::SubtreeChanged(root.path()));
+    update_listing(writer, collection, member, is_created);
     let queue = Path::scl_base().child(collection);
     if !waiting::has(&writer.staged, &queue, ENTRIES_MAX)? {
         let message = if writer.names_members {
@@ -54,6 +46,24 @@ pub(super) fn member_changed<V: TreeView>(
         writer.staged.put(Key::outbox(&queue, newest.sequence), Record::Outbox(newest));
     }
     Ok(())
+}
+
+/// Like [`member_changed`], without the message.
+pub(super) fn update_listing<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
+    collection: &'static str,
+    member: &Resource,
+    is_created: bool,
+) {
+    let name = member.path.name().unwrap_or_default();
+    let root = SubtreeRoot::Named { collection, name: name.to_owned() };
+    let entry = Key::listed(collection, name);
+    if is_created {
+        writer.staged.put(entry, Record::Listed { slot: root.slot() });
+    } else {
+        writer.staged.delete(entry);
+    }
+    writer.effect(Effect::SubtreeChanged(root.path()));
 }
 
 /// Applies `Operation::CollectionChanged` in sclBase's subtree. Subscribers get the collection without its members,

@@ -72,23 +72,7 @@ pub(super) fn create<V: TreeView>(
         return Ok(Err(refusal));
     }
 
-    let mut resource = Resource {
-        path: path.clone(),
-        representation: representation.clone(),
-        creator: entity.0.clone(),
-        version: 1,
-        subscriptions: 0,
-        notify_media,
-    };
-    if let Some(id) = resource_type.id_attribute() {
-        resource.representation.remove(id.field.name);
-    }
-    set_time(&mut resource.representation, "creationTime", writer.at);
-    set_time(&mut resource.representation, "lastModifiedTime", writer.at);
-    update::count_members(&mut resource.representation, None);
-    writer.bind(&mut resource.representation);
-    writer.reschedule_expiry(path, None, resource.representation.datetime("expirationTime"));
-    writer.put_resource(resource.clone())?;
+    let resource = put(writer, entity, path, representation.clone(), notify_media)?;
     put_children(writer, &resource, path, resource_type)?;
     writer.count_resources(path, 1)?;
     match resource_type {
@@ -119,6 +103,29 @@ pub(super) fn create<V: TreeView>(
     Ok(Ok(response))
 }
 
+/// Writes a new resource without its collections, and returns it.
+pub(super) fn put<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
+    entity: &Entity,
+    path: &Path,
+    mut representation: Representation,
+    notify_media: NotifyMedia,
+) -> Result<Resource, V::Error> {
+    if let Some(id) = representation.resource_type.id_attribute() {
+        representation.remove(id.field.name);
+    }
+    set_time(&mut representation, "creationTime", writer.at);
+    set_time(&mut representation, "lastModifiedTime", writer.at);
+    update::count_members(&mut representation, None);
+    writer.bind(&mut representation);
+    writer.reschedule_expiry(path, None, representation.datetime("expirationTime"));
+    let creator = entity.0.clone();
+    let resource =
+        Resource { path: path.clone(), representation, creator, version: 1, subscriptions: 0, notify_media };
+    writer.put_resource(resource.clone())?;
+    Ok(resource)
+}
+
 /// Updates a collection of the same subtree after one of its children was created or deleted.
 pub(super) fn member_changed<V: TreeView>(
     writer: &mut CommandContext<'_, V>,
@@ -134,7 +141,7 @@ pub(super) fn member_changed<V: TreeView>(
 
 /// Recursively creates the child collections of a resource. They inherit its accessRightID (docs/standard/sources.md
 /// D-3).
-fn put_children<V: TreeView>(
+pub(super) fn put_children<V: TreeView>(
     writer: &mut CommandContext<'_, V>,
     resource: &Resource,
     below: &Path,

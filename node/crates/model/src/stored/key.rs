@@ -716,6 +716,11 @@ impl Range {
         Range::prefix(space(place), from)
     }
 
+    /// All entries of the link index at a place.
+    pub(crate) fn links_at(place: &Path) -> Range {
+        Range::prefix(space(place), vec![LINK])
+    }
+
     /// The entries of the SCLs whose `link` is below this URI, in its normal form.
     pub fn links_below(place: &Path, uri: &str) -> Range {
         let mut from = link_bytes(uri.trim_end_matches('/'));

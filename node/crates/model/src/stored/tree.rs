@@ -2,10 +2,10 @@
 
 pub use crate::renamed::tree::*;
 
+use super::implicit;
 use crate::{
-    Path, Representation, ResourceType, Scl, TreeView, Value,
+    Path, ResourceType, Scl, TreeView, Value,
     key::{Key, Range},
-    primitive::NotifyMedia,
     record::{AnnouncementRecord, Instance, InstancesState, Record, Resource},
     value::NamedReference,
 };
@@ -59,14 +59,14 @@ impl<'a, V: TreeView> Tree<'a, V> {
         Tree { view, scl }
     }
 
-    /// Returns the stored resource or collection at a path. For contentInstances see [`Tree::instances`]. sclBase and
-    /// its collections always exist, even if they are not stored.
+    /// Returns the resource or collection at a path. For contentInstances see [`Tree::instances`]. sclBase, its collections
+    /// and those of an scl exist even if they are not stored.
     pub fn resource(&self, path: &Path) -> Result<Option<Resource>, V::Error> {
         let key = Key::resource(path);
         match self.view.get(&key)? {
             Some(Record::Resource(resource)) => Ok(Some(resource)),
             Some(_) => Err(self.view.corrupt(&key.bytes)),
-            None => Ok(self.provisioned(path)),
+            None => self.unstored(path),
         }
     }
 
@@ -80,7 +80,7 @@ impl<'a, V: TreeView> Tree<'a, V> {
         self.view.inspect(&key, |record| match record {
             Some(Record::Resource(resource)) => Ok(Some(read(resource))),
             Some(_) => Err(self.view.corrupt(&key.bytes)),
-            None => Ok(self.provisioned(path).as_ref().map(read)),
+            None => Ok(self.unstored(path)?.as_ref().map(read)),
         })?
     }
 
@@ -205,7 +205,16 @@ impl<'a, V: TreeView> Tree<'a, V> {
                 ControlFlow::Break(())
             }
         })?;
-        corrupt.map_or(Ok(resources), Err)
+        corrupt.map_or(Ok(()), Err)?;
+        for child in implicit::type_in_scl(collection).into_iter().flat_map(|of| of.def().collections()) {
+            let name = Some(child.name());
+            if let Err(at) = resources.binary_search_by(|stored| stored.path.name().cmp(&name))
+                && let Some(unstored) = self.unstored(&collection.child(child.name()))?
+            {
+                resources.insert(at, unstored);
+            }
+        }
+        Ok(resources)
     }
 
     /// Lists the members of a collection in this subtree, starting after `after` and within `limits`. Returns nothing
@@ -250,26 +259,21 @@ impl<'a, V: TreeView> Tree<'a, V> {
         corrupt.map_or(Ok(members), Err)
     }
 
-    /// Returns sclBase or one of its collections in its initial state.
-    fn provisioned(&self, path: &Path) -> Option<Resource> {
-        let mut resource_type = ResourceType::SclBase;
-        for segment in path.segments() {
-            let child = ResourceType::from_name(segment)?;
-            resource_type = resource_type.def().collections().find(|collection| *collection == child)?;
+    /// Returns what exists at a path that has no record.
+    fn unstored(&self, path: &Path) -> Result<Option<Resource>, V::Error> {
+        if let Some(of) = implicit::type_below(ResourceType::SclBase, path.segments()) {
+            let initial = implicit::initial(path.clone(), of, self.scl.founded_at, self.scl.base.clone());
+            return Ok(Some(Resource { version: 0, ..initial }));
         }
-        let mut representation = Representation::new(resource_type);
-        for name in ["creationTime", "lastModifiedTime"] {
-            if let Some(attribute) = resource_type.attribute(name) {
-                representation.set(attribute.field.name, Value::Datetime(self.scl.founded_at));
+        let Some(of) = implicit::type_in_scl(path).filter(|of| *of != ResourceType::Scl) else {
+            return Ok(None);
+        };
+        self.view.inspect(&Key::resource(&path.subtree_root()), |record| match record {
+            Some(Record::Resource(scl)) if scl.representation.resource_type == ResourceType::Scl => {
+                let created = scl.representation.datetime("creationTime").unwrap_or_default();
+                Some(implicit::initial(path.clone(), of, created, scl.creator.clone()))
             }
-        }
-        Some(Resource {
-            path: path.clone(),
-            representation,
-            creator: self.scl.base.clone(),
-            version: 0,
-            subscriptions: 0,
-            notify_media: NotifyMedia::default(),
+            _ => None,
         })
     }
 }

@@ -48,7 +48,7 @@ fn place(client: &ClientTopics, topic: &str) -> String {
     match client.place(topic) {
         Ok(Some(to)) => format!("{}{}", show(&to.address), if to.may_create { "" } else { " of others" }),
         Ok(None) => "nowhere".to_owned(),
-        Err(refusal) => refusal.why,
+        Err(rejection) => rejection.why,
     }
 }
 
@@ -58,7 +58,7 @@ fn patterns(client: &ClientTopics, text: &str) -> String {
         Ok(filter) => {
             filter.patterns().iter().map(|(_, pattern)| show(pattern)).collect::<Vec<_>>().join(" ")
         }
-        Err(refusal) => refusal.why,
+        Err(rejection) => rejection.why,
     }
 }
 
@@ -78,8 +78,8 @@ fn filters_for_the_client_events_of_emqx_are_rejected_with_the_alternative() {
         ["emqx_topics = true", ""].map(|settings| client(&topics(settings), OPERATOR));
     for below in ["+/clients/+/connected", "a/clients/b/disconnected", "+/clients/+/+", "+/clients/#", "#"] {
         let filter = format!("$SYS/brokers/{below}");
-        let refusal = operator.filter(&filter).unwrap_err();
-        assert!(refusal.why.contains("+/connection"), "{below}: {}", refusal.why);
+        let rejection = operator.filter(&filter).unwrap_err();
+        assert!(rejection.why.contains("+/connection"), "{below}: {}", rejection.why);
         assert!(without_setting.filter(&filter).is_ok(), "release 0.4.0 grants {filter}");
     }
     assert!(operator.filter("$SYS/#").is_ok());

@@ -29,6 +29,7 @@ impl<V: TreeView> Context<'_, V> {
                 .map(|failed| v1::CampaignResult {
                     state: CampaignState::Pending.into(),
                     failures: 0,
+                    undelivered: 0,
                     ..failed
                 }),
             None => return Ok(rejection("unknown change to a campaign")),

@@ -1,9 +1,10 @@
-//! Adds a device, and claims its login names and the link of its scl.
+//! Adds a device with its scl, and claims its login names and the link of its scl.
 
 use super::{Applied, Context, access::replace_secret, enroll::enroll, is, rejection, result, sealed};
 use crate::{Protocol, device, records, secret_values, values};
-use banyan_model::{TreeView, key::Key, links, record::Record};
+use banyan_model::{TreeView, announce::scl_path, internal::links_at, key::Key, links, record::Record};
 use banyan_proto::v1::{self, LoginKind, PutMode, RegistryStatus};
+use std::ops::ControlFlow;
 
 impl<V: TreeView> Context<'_, V> {
     pub(super) fn put(&mut self, name: &str, put: v1::PutDevice) -> Applied<V> {
@@ -21,13 +22,17 @@ impl<V: TreeView> Context<'_, V> {
             version: before.as_ref().map_or(0, |deleted| deleted.version),
             ..v1::DeviceRecord::default()
         });
-        let created_scl = put.created_scl;
+        let needs_scl = put.needs_scl && !self.tree.view().has(&Key::resource(&scl_path(name)))?;
+        let created_scl = put.created_scl || needs_scl;
         let is_new = existing.is_none() || created_scl;
         let imported_facts = put.facts.clone();
         let mut notice = match update(&mut after, put, is_new, self.has_fleet_operations) {
             Ok(notice) => notice,
             Err(why) => return Ok(rejection(why)),
         };
+        if needs_scl && let Err(why) = self.create_scl(&after)? {
+            return Ok(rejection(format!("cannot create the scl: {why}")));
+        }
         if let Some(before) = before.as_ref().filter(|before| device::path(before) == device::path(&after)) {
             after.deleted_ms = before.deleted_ms;
         }
@@ -42,6 +47,13 @@ impl<V: TreeView> Context<'_, V> {
             result.set_status(RegistryStatus::Created);
         }
         Ok(v1::RegistryResult { created_scl, reason, ..result })
+    }
+
+    fn create_scl(&mut self, record: &v1::DeviceRecord) -> Result<Result<(), String>, V::Error> {
+        let Some(scls) = &mut self.scls else { return Ok(Err("the batch has no valid template".to_owned())) };
+        let own = device::new_scl(&record.name, Protocol::stored(&record.protocol));
+        let created = scls.create(&mut self.tree, &scl_path(&record.name), &own)?;
+        Ok(created.map_err(|rejection| rejection.info))
     }
 
     /// Points a login name to a device, unless it belongs to another one.
@@ -66,18 +78,20 @@ impl<V: TreeView> Context<'_, V> {
         Ok(result(RegistryStatus::Changed))
     }
 
-    /// Adds the link of a device's scl to the link index, unless an entry of another SCL overlaps it.
+    /// Adds the link of a device's scl to the link index, unless another SCL has an entry with its host.
     pub(super) fn link(&mut self, name: &str) -> Applied<V> {
         let link = device::link(name);
-        let status = match links::overlapping(self.tree.view(), &link, 2)?.as_slice() {
-            [] => {
-                let at = u64::try_from(self.now()).unwrap_or(0);
-                self.tree.put(Key::link(&links::place(&link), &link, name), Record::Pointer(at));
-                RegistryStatus::Created
-            }
-            [own] if own.id == name && own.uri == link => RegistryStatus::Unchanged,
-            _ => RegistryStatus::Taken,
-        };
+        let place = links::place(&link);
+        let key = Key::link(&place, &link, name);
+        let mut status = RegistryStatus::Created;
+        self.tree.view().scan(&links_at(&place), false, &mut |entry, _| {
+            let is_own = entry == key.bytes;
+            status = if is_own { RegistryStatus::Unchanged } else { RegistryStatus::Taken };
+            if is_own { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
+        if status == RegistryStatus::Created {
+            self.tree.put(key, Record::Pointer(u64::try_from(self.now()).unwrap_or(0)));
+        }
         Ok(result(status))
     }
 }

@@ -14,6 +14,8 @@ const NAME_PREFIX: &str = "campaign-";
 const WITHDRAWN: &str = "withdrawn";
 /// The name of the result that is `false` if a session has proved that the device did not receive the command.
 const DELIVERED: &str = "delivered";
+/// Number of undelivered commands that are repeated without counting as failures. More of them point to the device, not to an edge.
+const UNDELIVERED_MAX: u32 = 3;
 
 /// What has become of a running attempt.
 #[derive(Clone, PartialEq, Debug)]
@@ -60,6 +62,7 @@ pub fn start(
         command: rollout.settings.command.clone(),
         attempt: before.map_or(0, |before| before.attempt) + 1,
         failures: own.map_or(0, |own| own.failures),
+        undelivered: own.map_or(0, |own| own.undelivered),
         round: rollout.settings.round,
         ..v1::CampaignResult::default()
     }
@@ -124,10 +127,12 @@ pub fn observe(
             (false, _) => Observation::MustWithdraw,
         };
     }
-    if execution_result(instance, WITHDRAWN).is_some()
-        || execution_result(instance, DELIVERED) == Some("false")
-    {
+    if execution_result(instance, WITHDRAWN).is_some() {
         return Observation::Ended(with_state(result, CampaignState::Pending));
+    }
+    if execution_result(instance, DELIVERED) == Some("false") && result.undelivered < UNDELIVERED_MAX {
+        let pending = with_state(result, CampaignState::Pending);
+        return Observation::Ended(v1::CampaignResult { undelivered: result.undelivered + 1, ..pending });
     }
     if let Some(fault) = fault(instance) {
         return failure(&fault);

@@ -196,6 +196,27 @@ fn an_attempt_succeeds_only_with_the_confirmation_of_its_device() {
 }
 
 #[test]
+fn a_device_that_never_receives_its_command_fails() {
+    let rollout = rollout("c", "where firmware=1.0\ncommand download\nversion 2.0");
+    let record = router("1.0");
+    let mut lost = Representation::new(ResourceType::ExecInstance);
+    lost.set("execStatus", Value::Text("FINISHED".to_owned()));
+    let results = [("faultCode", "9002"), ("faultString", "not delivered"), ("delivered", "false")];
+    lost.set("execResult", command_values::results(results.map(|(name, text)| (name.into(), text.into()))));
+    let mut last = None;
+    for expected in ["pending", "pending", "pending", "failed"] {
+        let running = attempt::start(&rollout, &record, last.as_ref());
+        let Observation::Ended(result) = attempt::observe(&rollout, Some(&record), &running, Some(&lost), 0)
+        else {
+            panic!("the attempt has not ended")
+        };
+        assert_eq!(super::state_name(result.state()), expected);
+        last = Some(result);
+    }
+    assert_eq!(last.unwrap().fault, "9002 not delivered");
+}
+
+#[test]
 fn the_name_of_an_exec_instance_fits_into_a_command_key() {
     let result = v1::CampaignResult { attempt: u32::MAX, command: "reboot".to_owned(), ..Default::default() };
     assert_eq!(attempt::instance(CampaignId(u64::MAX), "box", &result).name().unwrap().len(), 32);

@@ -28,6 +28,7 @@ fn registry_records_are_written_byte_for_byte() {
         round: 1,
         fault: "9010".to_owned(),
         at_ms: AT.0,
+        undelivered: 1,
     };
     message("registry.result", &result);
     message(

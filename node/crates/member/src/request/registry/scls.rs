@@ -5,46 +5,70 @@ use crate::{
     request::RequestRouter,
     subtree::{ShardError, ShardHandle},
 };
-use banyan_model::{Body, Entity, Method, Path, RequestId, RequestPrimitive, StatusCode, internal::Reason};
+use banyan_model::{
+    Body, Entity, Method, Path, RequestId, RequestPrimitive, StatusCode, Value, internal::Reason,
+};
 use banyan_proto::v1::{self, registry_operation::Kind as Operation};
 use banyan_registry::{Protocol, apply::rejection, device};
 use futures_util::{StreamExt, stream};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// Maximum number of scls that are created concurrently for one batch.
 const CREATIONS_MAX: usize = 64;
+/// Timeout for the query for sclBase's subscriptions, without which a batch can continue.
+const SUBSCRIPTIONS_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl RequestRouter {
-    /// Adds the command that creates a missing scl to its operation, or else creates the scl. Returns true if any was missing.
+    /// Makes a batch create the missing scls of its devices, or else creates them first. Returns true if any was missing.
     pub(super) async fn add_scls(
         &self,
         shard: &ShardHandle,
-        operations: &mut [v1::RegistryOperation],
+        batch: &mut v1::RegistryBatch,
         expected: &[v1::RegistryResult],
         deadline: Instant,
     ) -> Result<bool, Failure> {
         let mut has_missing = false;
-        let mut decider = shard.scl_decider(deadline);
+        let mut has_decided = false;
         let mut requests = Vec::new();
-        for (index, (operation, result)) in operations.iter_mut().zip(expected).enumerate() {
+        for (index, (operation, result)) in batch.operations.iter_mut().zip(expected).enumerate() {
             let v1::RegistryOperation { name, kind: Some(Operation::Put(put)) } = operation else { continue };
-            // Only the leader may put a command into the log.
-            put.scl_command.clear();
             let protocol = Protocol::stored(&result.protocol);
-            if !protocol.is_managed() || shard.resource(&protocol.path(name))?.is_some() {
+            if !protocol.is_managed() {
+                continue;
+            }
+            let path = protocol.path(name);
+            if shard.resource(&path)?.is_some() {
                 continue;
             }
             has_missing = true;
-            if put.has_link
-                && let Some(command) = decider.command(name, || creation(shard, name, protocol)).await?
-            {
-                put.scl_command = command;
-            } else {
+            if put.has_link && shard.can_create_scl(&path)? {
+                if !std::mem::replace(&mut has_decided, true) {
+                    let request = creation(shard, name, protocol);
+                    let has_subscribers = self.may_have_root_subscriptions(shard, deadline).await;
+                    batch.scl_template = shard.scl_template(name, request, has_subscribers, deadline).await?;
+                }
+                put.needs_scl = batch.scl_template.is_some();
+            }
+            if !put.needs_scl {
                 requests.push((index, creation(shard, name, protocol)));
             }
         }
-        self.create_scls(shard, operations, requests, deadline).await?;
+        self.create_scls(shard, &mut batch.operations, requests, deadline).await?;
         Ok(has_missing)
+    }
+
+    /// Returns false if sclBase certainly has no subscription.
+    async fn may_have_root_subscriptions(&self, shard: &ShardHandle, deadline: Instant) -> bool {
+        let list = Path::scl_base().child("subscriptions").child("subscriptionCollection");
+        let request = RequestPrimitive::new(Method::Retrieve, list, Entity(shard.scl().base.clone()));
+        let deadline = deadline.min(Instant::now() + SUBSCRIPTIONS_TIMEOUT);
+        match self.client().submit(request, deadline.into()).await.map(|response| response.body) {
+            Ok(Body::Attribute { value: Value::References(subscriptions), .. }) => !subscriptions.is_empty(),
+            outcome => {
+                tracing::debug!(?outcome, "failed to list the subscriptions of sclBase");
+                true
+            }
+        }
     }
 
     /// Creates scls with ordinary requests, each of which has the index of its operation.
@@ -70,14 +94,14 @@ impl RequestRouter {
                 (Err(full), kind) if Reason::DiskFull.matches(&full.info) => {
                     *kind = Some(Operation::Decided(rejection(full.info)));
                 }
-                (Err(refusal), kind) => {
+                (Err(error), kind) => {
                     // A concurrent attempt of the same batch may have created it.
-                    if refusal.status != StatusCode::Conflict
+                    if error.status != StatusCode::Conflict
                         || shard.resource(&Protocol::Tr069.path(&operation.name))?.is_none()
                     {
                         *kind = Some(Operation::Decided(rejection(format!(
                             "cannot create the scl: {}",
-                            refusal.info
+                            error.info
                         ))));
                     }
                 }

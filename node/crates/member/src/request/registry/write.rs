@@ -65,11 +65,15 @@ impl RequestRouter {
     ) -> Result<Vec<v1::RegistryResult>, Failure> {
         self.check_registry(shard)?;
         let _permit = (!batch.is_dry_run).then(|| shard.admit_batch(&batch)).transpose()?;
+        // Only the leader decides which scls a batch creates.
+        batch.scl_template = None;
         let operations = &mut batch.operations;
         let sessions: Vec<SessionKind> = operations.iter_mut().map(take_session).collect();
         for operation in operations.iter_mut() {
-            if let Some(Operation::Campaign(change)) = &mut operation.kind {
-                change.first_slot = shard.slots().first.0;
+            match &mut operation.kind {
+                Some(Operation::Campaign(change)) => change.first_slot = shard.slots().first.0,
+                Some(Operation::Put(put)) => put.needs_scl = false,
+                _ => {}
             }
             if apply::needs_fleet_operations(operation)
                 && !shard.group().uses_later(LaterFeature::FleetOperations)
@@ -119,7 +123,7 @@ impl RequestRouter {
                 if batch.is_dry_run {
                     return Ok(expected);
                 }
-                let has_new_scls = self.add_scls(shard, operations, &expected, deadline).await?;
+                let has_new_scls = self.add_scls(shard, &mut batch, &expected, deadline).await?;
                 if has_new_scls || expected.iter().any(is_change) {
                     results_of(shard.apply_batch(id, batch.clone()).await?)?
                 } else {

@@ -1,6 +1,6 @@
-//! Decides the commands that create the scls of a registry batch, which then share its log entry (docs/decisions/0147).
+//! Decides the template from which a registry batch creates the scls of its new devices (docs/decisions/0147).
 //!
-//! A command passes the checks of an ordinary request, except for the link, which the batch's client has claimed.
+//! The template passes the checks of an ordinary request, except for the link, which the batch's client has claimed.
 
 use super::{
     authorise::Leases,
@@ -8,87 +8,69 @@ use super::{
 };
 use crate::subtree::{Lease, ShardError, ShardHandle, Source};
 use banyan_model::{
-    Path, RequestId, RequestPrimitive, announce::scl_path, internal::deletion, outbox::ENTRIES_MAX, waiting,
+    Operation, Path, RequestId, RequestPrimitive, internal::deletion, outbox::ENTRIES_MAX, waiting,
 };
-use banyan_proto::{convert, internal::binding::with_targets};
+use banyan_proto::v1;
 use banyan_registry::device;
-use bytes::Bytes;
 use std::time::Instant;
 
 /// Number of new scls that sclBase's shard may not know yet. A full queue would lose their oneM2M notifications.
 const UNREPORTED_MAX: u64 = ENTRIES_MAX / 2;
 
-/// Decides the commands of one batch.
-pub(crate) struct SclDecider<'a> {
-    shard: &'a ShardHandle,
-    /// The resources of other shards that the commands have needed so far.
-    leases: Leases,
-    arrived: Instant,
-    deadline: Instant,
-    has_checked_queue: bool,
-}
-
 impl ShardHandle {
-    pub(crate) fn scl_decider(&self, deadline: Instant) -> SclDecider<'_> {
-        let arrived = Instant::now();
-        SclDecider { shard: self, leases: Leases::new(), arrived, deadline, has_checked_queue: false }
+    /// Returns false if the creation of an scl would be rejected because of its path, or would have to wait.
+    pub(crate) fn can_create_scl(&self, path: &Path) -> Result<bool, ShardError> {
+        self.inner.read(|view| {
+            let is_own = path.is_sound() && view.answers_for(path.slot());
+            Ok(is_own && deletion::deleted_root(view, path)?.is_none())
+        })
     }
-}
 
-impl SclDecider<'_> {
-    /// Returns the encoded command; `None` if the request would be rejected or has to wait.
-    pub(crate) async fn command(
-        &mut self,
+    /// Returns the template for scls like that of one device; `None` if its `request` would be rejected.
+    pub(crate) async fn scl_template(
+        &self,
         name: &str,
-        request: impl Fn() -> RequestPrimitive,
-    ) -> Result<Option<Bytes>, ShardError> {
-        if !std::mem::replace(&mut self.has_checked_queue, true) {
-            self.check_queue()?;
-        }
-        loop {
-            match self.decide(name, request())? {
-                Some(Decision::Propose(command, targets, ..)) => {
-                    return Ok(Some(with_targets(convert::command_into_bytes(command), targets)));
-                }
-                Some(Decision::Missing(source, _)) => self.fetch(source).await?,
-                _ => return Ok(None),
-            }
-        }
-    }
-
-    fn check_queue(&self) -> Result<(), ShardError> {
+        request: RequestPrimitive,
+        has_subscribers: bool,
+        deadline: Instant,
+    ) -> Result<Option<v1::SclTemplate>, ShardError> {
+        let shard = &self.inner;
         let queue = Path::scl_base().child("scls");
-        if self.shard.inner.read(|view| waiting::has(view, &queue, UNREPORTED_MAX))? {
+        if has_subscribers && shard.read(|view| waiting::has(view, &queue, UNREPORTED_MAX))? {
             return Err(ShardError::busy(
                 "sclBase's shard has not received the scls that were created before",
             ));
         }
-        Ok(())
-    }
-
-    fn decide(&self, name: &str, request: RequestPrimitive) -> Result<Option<Decision>, ShardError> {
+        let arrived = Instant::now();
         let link = device::link(name);
-        let claimed =
-            Lease { representation: None, asked: self.arrived, until: self.deadline, is_unsure: false };
-        let mut leases = self.leases.clone();
+        let claimed = Lease { representation: None, asked: arrived, until: deadline, is_unsure: false };
+        let mut leases = Leases::new();
         leases.push((Source::Overlapping(link.clone()), claimed.clone()));
         leases.push((Source::LinkEntry { link, scl: name.to_owned() }, claimed));
-        let path = scl_path(name);
-        let shard = &self.shard.inner;
-        shard.read(|view| {
-            if !view.answers_for(path.slot()) || deletion::deleted_root(view, &path)?.is_some() {
-                return Ok(None);
+        loop {
+            let id = RequestId::default();
+            match shard.read(|view| decide(shard, view, request.clone(), id, None, &leases, arrived))? {
+                Decision::Propose(command, targets, ..) if targets.is_empty() => {
+                    return Ok(template(command.operation, has_subscribers));
+                }
+                Decision::Missing(source, _) => {
+                    let fetch = tokio::time::timeout_at(deadline.into(), shard.rights.fetch(&source));
+                    let lease = fetch.await.ok().and_then(Result::ok).filter(|_| Instant::now() < deadline);
+                    let lease = lease.ok_or(ShardError::busy("cannot fetch an accessRight"))?;
+                    leases.retain(|(known, _)| *known != source);
+                    leases.push((source, lease));
+                }
+                _ => return Ok(None),
             }
-            decide(shard, view, request, RequestId::default(), None, &leases, self.arrived).map(Some)
-        })
+        }
     }
+}
 
-    async fn fetch(&mut self, source: Source) -> Result<(), ShardError> {
-        let fetch = tokio::time::timeout_at(self.deadline.into(), self.shard.inner.rights.fetch(&source));
-        let lease = fetch.await.ok().and_then(Result::ok).filter(|_| Instant::now() < self.deadline);
-        let lease = lease.ok_or(ShardError::busy("cannot fetch an accessRight"))?;
-        self.leases.retain(|(known, _)| *known != source);
-        self.leases.push((source, lease));
-        Ok(())
-    }
+fn template(operation: Operation, has_subscribers: bool) -> Option<v1::SclTemplate> {
+    let (creation, names_members) = match operation {
+        Operation::NamingMembers(inner) => (*inner, has_subscribers),
+        operation => (operation, false),
+    };
+    let Operation::Create { representation, .. } = creation else { return None };
+    Some(v1::SclTemplate { attributes: Some(representation.into()), names_members })
 }

@@ -7,7 +7,6 @@ use super::{
     clock::Clock,
     merge_state,
     read_cache::ReadCache,
-    registry_entry,
     restore_entry::RestoreEntry,
     split_state::{self, ELSEWHERE},
     territory::{OwnedSlots, Territory},
@@ -167,8 +166,11 @@ impl ShardReplica {
             }
             ShardEntry::Restore(entry) => entry.apply(staged, &self.scl, *newest, journal),
             ShardEntry::Registry(entry) => {
-                let outcome = registry_entry::apply(staged, &self.scl, *newest, *entry, journal);
-                Ok(outcome.map_err(|error| with_causes(&error))?)
+                let v1::RegistryEntry { session, sequence, acked_below, batch, .. } = *entry;
+                let id = RequestId { session, sequence, acked_below };
+                let below = staged.below();
+                let place = Place { scl: &self.scl, at: *newest, owns: &|slot| below.answers_for(slot) };
+                banyan_registry::apply::apply(&*staged, place, id, batch.unwrap_or_default(), journal)
             }
         };
         let Outcome { response, replayed, reply: recorded, changes, effects: caused } =
@@ -299,7 +301,7 @@ impl ShardEntry {
     }
 }
 
-pub(super) fn stage(staged: &mut StagedView<'_>, changes: Vec<Change>) {
+fn stage(staged: &mut StagedView<'_>, changes: Vec<Change>) {
     for change in changes {
         match change {
             Change::Put { key, record, new } => staged.put(&key, record, new),
