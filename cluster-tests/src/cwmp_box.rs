@@ -33,7 +33,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use roxmltree::Document;
-use tokio::sync::Notify;
+use tokio::sync::{Barrier, Notify};
 
 use self::data_model::DataModel;
 use self::edge_connection::EdgeConnection;
@@ -159,6 +159,8 @@ struct State {
     challenge: Option<Challenge>,
     /// The RPC that does not arrive the next time.
     lost_rpc: Option<&'static str>,
+    /// See [`CwmpBox::pause_after_inform`].
+    pause: Option<Arc<Barrier>>,
 }
 
 impl State {
@@ -221,6 +223,7 @@ impl CwmpBox {
             messages: 0,
             challenge: None,
             lost_rpc: None,
+            pause: None,
         };
         CwmpBox { habits: config.habits, state: Mutex::new(state), changed: Notify::new() }
     }
@@ -276,6 +279,11 @@ impl CwmpBox {
     /// Makes the connection break before the next RPC with this name arrives.
     pub fn lose(&self, rpc: &'static str) {
         self.state.lock().lost_rpc = Some(rpc);
+    }
+
+    /// Makes the next session wait twice at a barrier after its Inform, so that a test can act in between.
+    pub fn pause_after_inform(&self) -> Arc<Barrier> {
+        Arc::clone(self.state.lock().pause.insert(Arc::new(Barrier::new(2))))
     }
 
     /// Adds a message, such as `Kicked`, that the device sends in each session until the edge responds to it.
@@ -357,6 +365,11 @@ impl CwmpBox {
         }
         let inform = self.state.lock().inform();
         self.ask(edge, "Inform", &inform).await?;
+        let pause = self.state.lock().pause.take();
+        if let Some(barrier) = pause {
+            barrier.wait().await;
+            barrier.wait().await;
+        }
         loop {
             let report = self.state.lock().reports.first().cloned();
             let Some((name, content)) = report else { break };

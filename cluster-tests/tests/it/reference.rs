@@ -20,6 +20,7 @@ mod presence;
 mod provisioning;
 mod read_back;
 mod secret_values;
+mod sleeping_fleet;
 mod stopped_shard;
 mod story;
 mod undo;

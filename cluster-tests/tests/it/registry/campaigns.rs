@@ -4,18 +4,14 @@ use std::time::{Duration, Instant};
 
 use banyan_testkit::wait::eventually;
 use cluster_tests::cluster::Cluster;
-use cluster_tests::cwmp_box::{self, CwmpBox, Effect, Event, Quirks};
+use cluster_tests::cwmp_box::{self, CwmpBox, Effect, Event, Quirks, SessionError};
 use cluster_tests::file_server::FileServer;
-use cluster_tests::repeat::value_of;
 use futures_util::future::join_all;
-use futures_util::{StreamExt, stream};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use super::{
-    LIMIT, TIMEOUT, as_operator, column, config, ctl, import, log_entries, numbered, tr069, try_ctl,
-};
-use crate::support::{beside, busy, cluster};
+use super::{LIMIT, TIMEOUT, as_operator, column, config, ctl, import, numbered, tr069, try_ctl};
+use crate::support::{beside, cluster};
 
 /// Opens a session, and further ones until the device has reported its commands.
 async fn contact(device: &CwmpBox) {
@@ -200,63 +196,23 @@ fn a_campaign_with_the_progress_of_release_0_4_0_continues() {
     });
 }
 
-/// Every device connects once in each simulated day, and cannot be woken.
 #[test]
-#[ignore = "extended: large-clusters"]
-fn a_campaign_reaches_each_sleeping_device_at_its_first_contact_while_leaders_and_edges_are_killed() {
-    const SESSIONS_MAX: usize = 16;
-    const KILLS: usize = 2;
-    let count = usize::try_from(value_of("BANYAN_CAMPAIGN_DEVICES", 300)).expect("a number of devices");
-    busy(LIMIT + Duration::from_secs(count as u64 / 2), || async {
-        let mut cluster = cluster(config(3)).await;
-        let names = numbered("box", count);
-        import(&cluster, "tr069", &names).await;
-        let device = |(number, name): (usize, &String)| CwmpBox::new(tr069(&cluster, number % 2, name));
-        let devices: Vec<CwmpBox> = names.iter().enumerate().map(device).collect();
-        let files = FileServer::start().await;
-        start(&cluster, &files, "c", "--where protocol=tr069 --stages 10,100").await;
-
-        let entries = log_entries(&cluster).await;
-        sleep(Duration::from_secs(5)).await;
-        let written = log_entries(&cluster).await - entries;
-        assert!(written < 50.0, "{written} log entries while all devices wait");
-
-        // Only the first stage is open during the first day, because its results arrive at the end of that day.
-        let boot = |device| session(device, vec!["1 BOOT".into()]);
-        stream::iter(&devices).for_each_concurrent(SESSIONS_MAX, boot).await;
-        let first_stage = until_campaign(&cluster, "c", json!({ "succeeded": 0 })).await;
-        // The split separates running devices from their tally.
-        ctl(&cluster, &format!("shard split {} --wait-s 60", cluster.shard("/m2m/scls/box-00002").await))
-            .await;
-        let report = async |device: &CwmpBox| {
-            let events = device.act().await;
-            if !events.is_empty() {
-                session(device, events).await;
-            }
+#[ignore = "gate"]
+fn a_session_fails_if_the_cluster_does_not_say_what_is_due() {
+    beside(LIMIT, || async {
+        let mut cluster = cluster(config(1)).await;
+        import(&cluster, "tr069", &["box"]).await;
+        let device = CwmpBox::new(tr069(&cluster, 0, "box"));
+        contact(&device).await;
+        contact(&device).await;
+        let pause = device.pause_after_inform();
+        let kill = async {
+            pause.wait().await;
+            cluster.kill_node(0);
+            pause.wait().await;
         };
-        stream::iter(&devices).for_each_concurrent(SESSIONS_MAX, report).await;
-        let received: usize = devices.iter().map(downloads).sum();
-        assert!(received.abs_diff(count / 10) <= count / 100, "{received} devices: {first_stage}");
-        until_campaign(&cluster, "c", json!({ "succeeded": received, "stage": 100 })).await;
-        sleep(Duration::from_secs(1)).await;
-
-        let day = stream::iter(&devices).for_each_concurrent(SESSIONS_MAX, contact);
-        let kills = async {
-            for (kill, leader_of) in ["/m2m/scls/mgmtObjs/c", "/m2m/scls/box-00001"].into_iter().enumerate() {
-                while files.fetch_count("/firmware") < count * (kill + 1) / (KILLS + 2) {
-                    sleep(Duration::from_millis(50)).await;
-                }
-                let leader = cluster.leader(leader_of).await;
-                cluster.kill_edge(kill);
-                cluster.kill_node(leader);
-                cluster.start_all();
-                cluster.wait_ready().await;
-            }
-        };
-        tokio::join!(day, kills);
-
-        let counts = names.iter().zip(devices.iter().map(downloads));
-        assert_eq!(counts.filter(|(_, downloads)| *downloads != 1).collect::<Vec<_>>(), []);
-        until_campaign(&cluster, "c", json!({ "state": "finished", "succeeded": count, "failed": 0 })).await;
+        let (result, ()) = tokio::join!(device.session(["2 PERIODIC"]), kill);
+        assert!(cluster.edge_log(0).contains("skipped the presets"), "{result:?}");
+        assert!(matches!(result, Err(SessionError::Refused(503))), "{result:?}");
     });
 }

@@ -14,6 +14,7 @@ use crate::{
         now, plain,
         presets::{PresetRound, remove_secrets},
         trace::Trace,
+        try_later,
         writer::{DeviceReport, Unstored},
     },
     config,
@@ -316,6 +317,9 @@ impl Devices {
                     if let Err(unstored) = self.end_dm(scl, &open).await {
                         return unstored.response();
                     }
+                    if open.presets.must_repeat {
+                        return try_later("the cluster did not respond");
+                    }
                 }
                 self.send_reply(open, reply)
             }
@@ -428,7 +432,8 @@ impl Devices {
                     let software = work.software().to_owned();
                     let is_recorded =
                         self.results.record_start(scl, &open.device, state, &software, &key).await;
-                    work.recorded(is_recorded)
+                    open.presets.must_repeat |= is_recorded.is_none();
+                    work.recorded(is_recorded == Some(true))
                 }
                 next => next,
             };

@@ -328,7 +328,8 @@ impl Devices {
                     let software = open.session.software().to_owned();
                     let is_recorded =
                         self.results.record_start(scl, &open.device, &mut open.state, &software, &key).await;
-                    open.session.recorded(is_recorded)
+                    open.presets.must_repeat |= is_recorded.is_none();
+                    open.session.recorded(is_recorded == Some(true))
                 }
                 Step::End if !open.presets.has_started() => {
                     // The Inform alone has only a part of the description, which would replace better facts.
@@ -379,8 +380,10 @@ impl Devices {
         if open.session.is_notifying() {
             self.sessions.record_notifying(&open.device);
         }
+        let must_repeat = open.presets.must_repeat;
         let report = report::of_session(open, self.takes_datagrams, secrets.as_ref());
         match self.writer.write(scl.clone(), report, self.timeout).await {
+            Ok(()) if must_repeat => try_later("the cluster did not respond"),
             Ok(()) => plain(StatusCode::NO_CONTENT, ""),
             Err(unstored) => unstored.response(),
         }

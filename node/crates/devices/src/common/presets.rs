@@ -36,6 +36,9 @@ pub(crate) struct PresetRound {
     desired: Option<Vec<v1::DesiredValues>>,
     /// True if the cluster did not respond, so that `desired` is empty.
     is_skipped: bool,
+    /// True if the device may have missed a value or a command because the cluster did not respond. The session must then fail at
+    /// its end, because a device that sleeps would not return for a long time.
+    pub(crate) must_repeat: bool,
     /// The changes that wait for the instances of a table.
     pub(crate) unexpanded: Vec<Change>,
     results: Vec<v1::AppliedPreset>,
@@ -51,6 +54,7 @@ impl PresetRound {
             checks_drift,
             desired: None,
             is_skipped: false,
+            must_repeat: false,
             unexpanded: Vec::new(),
             results: Vec::new(),
             session: SessionKind::Ordinary,
@@ -150,6 +154,7 @@ impl ResultRecorder {
             warn!(%device, %error, "skipped the presets of a device until its next session: the cluster did not respond");
             round.desired = Some(Vec::new());
             round.is_skipped = true;
+            round.must_repeat |= !matches!(error, RequestError::Refused(_) | RequestError::Answer(_));
             Vec::new()
         })
     }

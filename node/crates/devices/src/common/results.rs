@@ -49,7 +49,7 @@ impl ResultRecorder {
     }
 
     /// Records that a command, or a request to add an object, is about to be sent to the device. Returns false if it
-    /// must not be sent.
+    /// must not be sent, and `None` if the cluster has not confirmed a command's update, which forbids sending it too.
     pub(crate) async fn record_start(
         &self,
         scl: &Scl,
@@ -57,29 +57,29 @@ impl ResultRecorder {
         state: &mut DeviceState,
         software: &str,
         key: &str,
-    ) -> bool {
+    ) -> Option<bool> {
         if let Some(addition) = state.additions.iter().find(|addition| addition.path.to_string() == key) {
             let tree = TreeClient::new(&self.client, scl, self.deadline());
             // The device assigns the instance number, which is not known yet.
             let original = format!("{}?", addition.place);
             let result = tree.write_new_object(&addition.path, &original, None, true).await;
-            return result.unwrap_or_else(|why| {
+            return Some(result.unwrap_or_else(|why| {
                 warn!(%device, object = key, why, "object not added: the cluster did not confirm the update");
                 false
-            });
+            }));
         }
         let Some(command) = state.commands.iter_mut().find(|command| command.path.name() == Some(key)) else {
-            return false;
+            return Some(false);
         };
         let now = Timestamp(i64::try_from(now()).unwrap_or(i64::MAX).saturating_mul(1_000));
         match commands::start(&self.client, command, now, software, self.deadline()).await {
             Ok(is_recorded) => {
                 info!(%device, command = %command.path, is_recorded, "dispatching a command to a device");
-                is_recorded
+                Some(is_recorded)
             }
             Err(error) => {
                 warn!(%device, command = %command.path, %error, "command not sent: the cluster did not confirm the update");
-                false
+                None
             }
         }
     }

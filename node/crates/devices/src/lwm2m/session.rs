@@ -245,7 +245,8 @@ impl<'a> Lwm2mSession<'a> {
     pub(super) async fn record_start(&mut self, key: &str) -> Result<bool, SessionError> {
         self.ensure_awake().await?;
         let server = self.server;
-        Ok(server.results.record_start(&server.scl, &self.device.path, &mut self.state, "", key).await)
+        let start = server.results.record_start(&server.scl, &self.device.path, &mut self.state, "", key);
+        Ok(start.await == Some(true))
     }
 
     pub(super) async fn store(&mut self, outcome: Outcome) -> Result<(), SessionError> {
