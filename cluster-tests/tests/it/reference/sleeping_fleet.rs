@@ -6,7 +6,7 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use banyan_testkit::wait::eventually;
-use cluster_tests::cwmp_box::{self, CwmpBox, Effect, Event};
+use cluster_tests::cwmp_box::{self, CwmpBox, Effect, Event, Quirks};
 use cluster_tests::fault::Signal;
 use cluster_tests::file_server::FileServer;
 use cluster_tests::reference::{Installation, Options, TIMEOUT, Tunnel};
@@ -92,6 +92,8 @@ fn a_campaign_reaches_each_sleeping_device_at_its_first_contact_while_leaders_an
                 serial: name.clone(),
                 user: name.clone(),
                 password: LOGIN.to_owned(),
+                // Digest would be a quarter of the simulator's CPU time.
+                habits: Quirks { basic: true, ..Quirks::default() },
                 ..cwmp_box::Config::default()
             })
         };
