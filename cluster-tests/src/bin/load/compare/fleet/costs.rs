@@ -47,9 +47,9 @@ pub(in crate::compare) async fn run(
         sleep(IDLE_SAMPLE).await;
         build.idle = (build.fleet.cpu()? - before).div_duration_f64(IDLE_SAMPLE);
     }
-    for _ in 0..ROUNDS {
+    for round in 0..ROUNDS {
         for build in &mut builds {
-            build.round().await?;
+            build.round(round).await?;
         }
     }
     println!(
@@ -72,9 +72,13 @@ pub(in crate::compare) async fn run(
 }
 
 impl Build {
-    async fn round(&mut self) -> Result<(), String> {
-        let first = self.fleet.size;
-        for (index, protocol) in PROTOCOLS.into_iter().enumerate() {
+    async fn round(&mut self, round: usize) -> Result<(), String> {
+        let mut first = 0;
+        // An import costs more in a larger fleet, so each protocol takes each position in turn.
+        for (index, protocol) in PROTOCOLS.into_iter().enumerate().cycle().skip(round).take(PROTOCOLS.len()) {
+            if protocol == "mqtt" {
+                first = self.fleet.size;
+            }
             let file = self.fleet.write_file(self.fleet.size..self.fleet.size + IMPORTED)?;
             let start = (self.fleet.settled_cpu().await?, Instant::now());
             self.fleet.import_file(&file, protocol).await?;
