@@ -2868,7 +2868,7 @@ pub struct RegistryOperation {
     pub name: ::prost::alloc::string::String,
     #[prost(
         oneof = "registry_operation::Kind",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 40"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 40"
     )]
     pub kind: ::core::option::Option<registry_operation::Kind>,
 }
@@ -2923,9 +2923,6 @@ pub mod registry_operation {
         EditPreset(super::EditPreset),
         #[prost(message, tag = "21")]
         History(super::DeviceHistory),
-        /// Adds the link of the device's scl to the link index. The status is `TAKEN` if another SCL has had an overlapping link.
-        #[prost(bool, tag = "22")]
-        Link(bool),
         #[prost(message, tag = "40")]
         Campaign(::prost::alloc::boxed::Box<super::CampaignChange>),
     }
@@ -2975,11 +2972,8 @@ pub struct PutDevice {
     /// The shared password. The leader then generates `secret`, which the device receives in its first session.
     #[prost(message, optional, tag = "11")]
     pub enrollment: ::core::option::Option<NewSecret>,
-    /// True if the operation `link` has succeeded for the device.
-    #[prost(bool, tag = "12")]
-    pub has_link: bool,
     /// Set by the leader: the operation creates the device's scl from the batch's template.
-    #[prost(bool, tag = "13")]
+    #[prost(bool, tag = "12")]
     pub needs_scl: bool,
 }
 /// `replaces` is a device that the login name points to, although its record does not have that name.

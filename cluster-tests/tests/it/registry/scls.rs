@@ -61,15 +61,19 @@ fn an_import_creates_ordinary_scls_with_few_log_entries() {
 
 #[test]
 #[ignore = "gate"]
-fn a_device_whose_link_another_scl_has_is_rejected_alone() {
+fn a_device_whose_links_other_scls_have_is_rejected_alone() {
     beside(LIMIT, || async {
         let cluster = cluster(config(1)).await;
-        import(&cluster, "lwm2m", &["meter"]).await;
-        let stored = as_operator(&cluster, "GET", "/m2m/scls/meter", Value::Null).await;
-        let stored: Value = serde_json::from_str(stored.text()).unwrap();
-        ctl(&cluster, "device delete meter").await;
-        let created = as_operator(&cluster, "POST", "/m2m/scls", scl("other", &stored["scl"]["link"])).await;
-        assert_eq!(created.status, 201, "{}", created.text());
+        // A device whose usual link is taken gets a second one.
+        for other in ["first", "second"] {
+            import(&cluster, "lwm2m", &["meter"]).await;
+            let stored = as_operator(&cluster, "GET", "/m2m/scls/meter", Value::Null).await;
+            let stored: Value = serde_json::from_str(stored.text()).unwrap();
+            ctl(&cluster, "device delete meter").await;
+            let created =
+                as_operator(&cluster, "POST", "/m2m/scls", scl(other, &stored["scl"]["link"])).await;
+            assert_eq!(created.status, 201, "{}", created.text());
+        }
 
         let command = import_command(&cluster, "lwm2m", &["meter", "valve"]);
         let mut import = binaries::banyan();
@@ -84,7 +88,7 @@ fn a_device_whose_link_another_scl_has_is_rejected_alone() {
             let reply = as_operator(&cluster, "GET", &format!("/m2m/scls/{name}"), Value::Null).await;
             assert_eq!(reply.status, status, "{name}");
         }
-        as_operator(&cluster, "DELETE", "/m2m/scls/other", Value::Null).await;
+        as_operator(&cluster, "DELETE", "/m2m/scls/second", Value::Null).await;
         assert_eq!(ctl(&cluster, &command).await["added"], 1);
     });
 }

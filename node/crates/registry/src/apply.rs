@@ -17,7 +17,6 @@ use banyan_model::{
     apply::{Journal, Outcome, Transaction, repeated},
     internal::SclBatch,
     key::Key,
-    links,
     path::Slot,
     record::Record,
 };
@@ -41,7 +40,6 @@ pub fn slot(operation: &v1::RegistryOperation) -> Slot {
         _ if is_for_preset(operation) => records::presets_slot(),
         Some(Kind::Adopted(slots)) => Slot(slots.first),
         Some(Kind::Campaign(change)) if operation.name.is_empty() => Slot(change.first_slot),
-        Some(Kind::Link(_)) => links::place(&device::link(&operation.name)).slot(),
         _ => device::slot(&operation.name),
     }
 }
@@ -58,7 +56,6 @@ pub fn needs_fleet_operations(operation: &v1::RegistryOperation) -> bool {
     match &operation.kind {
         Some(Kind::Put(put)) => {
             put.keeps_block
-                || put.has_link
                 || !put.removed_logins.is_empty()
                 || !put.secrets.is_empty()
                 || put.enrollment.is_some()
@@ -67,7 +64,7 @@ pub fn needs_fleet_operations(operation: &v1::RegistryOperation) -> bool {
         Some(Kind::PutPreset(preset)) => preset.values.iter().any(is_new),
         Some(Kind::Set(edit)) => edit.set.iter().any(is_new),
         kind => {
-            matches!(kind, Some(Kind::EditPreset(_) | Kind::History(_) | Kind::Campaign(_) | Kind::Link(_)))
+            matches!(kind, Some(Kind::EditPreset(_) | Kind::History(_) | Kind::Campaign(_)))
         }
     }
 }
@@ -203,7 +200,6 @@ impl<'a, V: TreeView> Context<'a, V> {
             Kind::Put(put) => self.put(name, *put),
             Kind::Restore(earlier) => self.restore(name, *earlier),
             Kind::Claim(claim) => self.claim(name, claim),
-            Kind::Link(_) => self.link(name),
             Kind::Block(block) => self.block(name, block),
             Kind::Unblock(_) => self.unblock(name),
             Kind::Rotate(rotate) => self.rotate(name, rotate),

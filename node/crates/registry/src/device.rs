@@ -114,24 +114,23 @@ pub fn node(id: &str) -> M2mNodeId {
     M2mNodeId(std::array::from_fn(|at| digest.as_ref()[at]))
 }
 
-/// Returns the `link` of a managed device's scl.
-pub fn link(name: &str) -> String {
+/// Returns the scl that represents a new managed device in an ordinary request.
+pub fn new_scl(name: &str, protocol: Protocol) -> Representation {
     // A device has no resources of its own, so the link only has to be unique. Host names ignore case, and names do not.
     let host = HEXLOWER.encode(&digest::digest(&digest::SHA256, name.as_bytes()).as_ref()[..16]);
-    format!("http://{host}.invalid/m2m")
+    let mut scl = scl_of(protocol);
+    scl.set("sclId", Value::Text(name.to_owned()));
+    scl.set("link", Value::Text(format!("http://{host}.invalid/m2m")));
+    scl
 }
 
-/// Returns the scl that represents a new managed device.
-pub fn new_scl(name: &str, protocol: Protocol) -> Representation {
-    let link = link(name);
+/// Returns the attributes of a new scl that depend only on the device's protocol.
+pub(crate) fn scl_of(protocol: Protocol) -> Representation {
     // ETSI M2M has no value for LwM2M.
     let protocol = if protocol == Protocol::Tr069 { "BBF_TR069" } else { "OMA_DM" };
     let mut scl = Representation::new(ResourceType::Scl);
-    for (attribute, text) in
-        [("sclId", name), ("link", &link), ("mgmtProtocolType", protocol), ("sclType", "GSCL")]
-    {
-        scl.set(attribute, Value::Text(text.to_owned()));
-    }
+    scl.set("mgmtProtocolType", Value::Text(protocol.to_owned()));
+    scl.set("sclType", Value::Text("GSCL".to_owned()));
     scl
 }
 

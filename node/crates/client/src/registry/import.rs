@@ -1,4 +1,4 @@
-//! Adds devices: claims their login names and the links of their scls, then stores their records.
+//! Adds devices: claims their login names, then stores their records.
 //!
 //! A pointer is written before the record that it names, and is checked against that record at every login. A failure in
 //! between therefore leaves a pointer that authenticates no one, and that another device can take over.
@@ -8,7 +8,7 @@ use crate::RequestError;
 use banyan_model::{Method, Path, StatusCode};
 use banyan_program::clock;
 use banyan_proto::{
-    release::{Feature, LaterFeature},
+    release::LaterFeature,
     v1::{self, LoginKind, PutMode, RegistryStatus, registry_operation::Kind},
 };
 use banyan_registry::{
@@ -181,9 +181,6 @@ impl Registry {
                 operations[index].kind = Some(Kind::Decided(result));
             }
         }
-        if !template.is_dry_run {
-            self.claim_links(&mut operations, &unaudited).await?;
-        }
         let mut results = self.write(operations, template).await?;
         for (new, result) in devices.iter().zip(&mut results) {
             let Some(holder) = result.holder.take() else { continue };
@@ -197,32 +194,6 @@ impl Registry {
             }
         }
         Ok(results)
-    }
-
-    /// Adds the links of managed devices to the link index, so that each leader can create their scls without other shards.
-    async fn claim_links(
-        &self,
-        operations: &mut [v1::RegistryOperation],
-        template: &v1::RegistryBatch,
-    ) -> Result<(), RequestError> {
-        let map = self.client.state().map();
-        let is_index_complete = map.is_some_and(|map| Feature::LinkIndexComplete.is_in(&map.features));
-        if !is_index_complete || !self.uses(LaterFeature::FleetOperations) {
-            return Ok(());
-        }
-        let (claims, puts): (Vec<_>, Vec<_>) = operations
-            .iter_mut()
-            .filter_map(|v1::RegistryOperation { name, kind }| match kind {
-                Some(Kind::Put(put)) if Protocol::stored(&put.protocol).is_managed() => {
-                    Some((v1::RegistryOperation { name: name.clone(), kind: Some(Kind::Link(true)) }, put))
-                }
-                _ => None,
-            })
-            .unzip();
-        for (put, result) in puts.into_iter().zip(self.write(claims, template).await?) {
-            put.has_link = matches!(result.status(), RegistryStatus::Created | RegistryStatus::Unchanged);
-        }
-        Ok(())
     }
 
     /// Claims a login name for a device, and returns the rejection if another device has it.

@@ -4,8 +4,8 @@
 
 use super::{Transaction, announcement, collection, create, dependent};
 use crate::{
-    Entity, Path, Refusal, Representation, ResourceType, TreeView, deletion, key::Key, onem2m::extra,
-    primitive::NotifyMedia, record::Record,
+    Entity, Path, Refusal, Representation, ResourceType, TreeView, Value, deletion, key::Key, links,
+    onem2m::extra, primitive::NotifyMedia, record::Record,
 };
 
 /// The scls of one log entry.
@@ -22,7 +22,8 @@ impl SclBatch {
         SclBatch { template, names_members, has_reported: false }
     }
 
-    /// Creates an scl at a path that has no resource. Its own attributes replace the template's. A rejection changes nothing.
+    /// Creates an scl at a path that has no resource. Its own attributes replace the template's, and it gets its own link, which no
+    /// other SCL may have used. A rejection changes nothing.
     ///
     /// # Errors
     /// This replica cannot read its own state and must stop.
@@ -38,6 +39,11 @@ impl SclBatch {
         }
         let mut attributes = self.template.clone();
         attributes.patch(own);
+        let name = path.name().unwrap_or_default();
+        let link = links::of_device(name);
+        let at = u64::try_from(writer.at.0).unwrap_or(0);
+        writer.staged.put(Key::link(path, &link, name), Record::Pointer(at));
+        attributes.set("link", Value::Text(link));
         let creator = Entity(writer.scl.base.clone());
         let scl = create::put(writer, &creator, path, attributes, NotifyMedia::default())?;
         // A collection needs no record until it changes, unless it inherits an access right.

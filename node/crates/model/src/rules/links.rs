@@ -3,6 +3,8 @@
 //!
 //! The links of one host are stored together, because only they can overlap. An entry is added before the SCL registers
 //! and remains after it deregisters, so an entry is only a hint at which scl to check.
+//!
+//! The link of an imported device encodes the name of its scl, so that the entry is in the scl's own slot (docs/decisions/0147).
 
 use crate::{
     Path, TreeView,
@@ -11,13 +13,38 @@ use crate::{
     route::{self, prefixes},
     value::NamedReference,
 };
+use data_encoding::BASE32_DNSSEC;
 use std::ops::ControlFlow;
 
-/// Returns the path that holds the entries for a link and all overlapping links. No resource can have this name.
+/// The domain of the hosts that encode the name of an scl.
+const DEVICE_DOMAIN: &str = "banyan-scl.invalid";
+/// Maximum length of a label in a host name.
+const LABEL_BYTES_MAX: usize = 63;
+
+/// Returns the path that holds the entries for a link and all overlapping links. No resource can have this name, unless the link
+/// is that of an imported device.
 pub fn place(link: &str) -> Path {
     let link = normal(link);
     let origin = prefixes(&link).last().unwrap_or_default();
-    Path::from_segments(vec!["scls".to_owned(), format!("/{origin}")])
+    let name = device_at(origin).unwrap_or_else(|| format!("/{origin}"));
+    Path::from_segments(vec!["scls".to_owned(), name])
+}
+
+/// Returns the link whose entry is stored with the scl that has this name.
+pub(crate) fn of_device(name: &str) -> String {
+    // Host names ignore case, and the names of scls do not.
+    let mut labels = BASE32_DNSSEC.encode(name.as_bytes());
+    for at in (LABEL_BYTES_MAX..labels.len()).step_by(LABEL_BYTES_MAX).rev() {
+        labels.insert(at, '.');
+    }
+    format!("http://{labels}.{DEVICE_DOMAIN}/m2m")
+}
+
+/// Returns the name that the origin of a link from [`of_device`] encodes.
+fn device_at(origin: &str) -> Option<String> {
+    let labels = origin.strip_prefix("http://")?.strip_suffix(DEVICE_DOMAIN)?.strip_suffix('.')?;
+    let name = String::from_utf8(BASE32_DNSSEC.decode(labels.replace('.', "").as_bytes()).ok()?).ok()?;
+    crate::path::is_sound(&name).then_some(name)
 }
 
 /// Returns the entries whose link is equal to, above or below this URI, at most `max`, each with the id of the SCL.
@@ -53,6 +80,26 @@ pub fn overlapping<V: TreeView>(view: &V, uri: &str, max: usize) -> Result<Vec<N
 mod tests {
     use super::*;
     use crate::{memory::Memory, record::Record, view::Change};
+
+    #[test]
+    fn the_link_of_a_device_is_a_valid_host_and_is_stored_with_its_scl() {
+        for name in ["a", "A", "Zähler 7", &"x".repeat(128)] {
+            let link = of_device(name);
+            let host = link.split('/').nth(2).unwrap();
+            assert!(
+                host.len() <= 253 && host.split('.').all(|label| (1..=63).contains(&label.len())),
+                "{host}"
+            );
+            for overlapping in
+                [link.clone(), format!("{link}/deep"), format!("HTTP://{}:80", host.to_uppercase())]
+            {
+                assert_eq!(place(&overlapping).segments(), ["scls", name]);
+            }
+        }
+        for other in ["http://box.banyan-scl.invalid", "http://00.banyan-scl.invalid", "http://c4.invalid"] {
+            assert_eq!(place(other).name(), Some(&*format!("/{other}")));
+        }
+    }
 
     #[test]
     fn links_of_one_host_are_together_and_found_from_above_and_below() {

@@ -1,10 +1,9 @@
-//! Adds a device with its scl, and claims its login names and the link of its scl.
+//! Adds a device with its scl, and claims its login names.
 
 use super::{Applied, Context, access::replace_secret, enroll::enroll, is, rejection, result, sealed};
 use crate::{Protocol, device, records, secret_values, values};
-use banyan_model::{TreeView, announce::scl_path, internal::links_at, key::Key, links, record::Record};
+use banyan_model::{TreeView, announce::scl_path, key::Key};
 use banyan_proto::v1::{self, LoginKind, PutMode, RegistryStatus};
-use std::ops::ControlFlow;
 
 impl<V: TreeView> Context<'_, V> {
     pub(super) fn put(&mut self, name: &str, put: v1::PutDevice) -> Applied<V> {
@@ -51,7 +50,7 @@ impl<V: TreeView> Context<'_, V> {
 
     fn create_scl(&mut self, record: &v1::DeviceRecord) -> Result<Result<(), String>, V::Error> {
         let Some(scls) = &mut self.scls else { return Ok(Err("the batch has no valid template".to_owned())) };
-        let own = device::new_scl(&record.name, Protocol::stored(&record.protocol));
+        let own = device::scl_of(Protocol::stored(&record.protocol));
         let created = scls.create(&mut self.tree, &scl_path(&record.name), &own)?;
         Ok(created.map_err(|rejection| rejection.info))
     }
@@ -76,23 +75,6 @@ impl<V: TreeView> Context<'_, V> {
             }
         }
         Ok(result(RegistryStatus::Changed))
-    }
-
-    /// Adds the link of a device's scl to the link index, unless another SCL has an entry with its host.
-    pub(super) fn link(&mut self, name: &str) -> Applied<V> {
-        let link = device::link(name);
-        let place = links::place(&link);
-        let key = Key::link(&place, &link, name);
-        let mut status = RegistryStatus::Created;
-        self.tree.view().scan(&links_at(&place), false, &mut |entry, _| {
-            let is_own = entry == key.bytes;
-            status = if is_own { RegistryStatus::Unchanged } else { RegistryStatus::Taken };
-            if is_own { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        })?;
-        if status == RegistryStatus::Created {
-            self.tree.put(key, Record::Pointer(u64::try_from(self.now()).unwrap_or(0)));
-        }
-        Ok(result(status))
     }
 }
 

@@ -8,7 +8,10 @@ use crate::{
 use banyan_model::{
     Body, Entity, Method, Path, RequestId, RequestPrimitive, StatusCode, Value, internal::Reason,
 };
-use banyan_proto::v1::{self, registry_operation::Kind as Operation};
+use banyan_proto::{
+    release::LaterFeature,
+    v1::{self, registry_operation::Kind as Operation},
+};
 use banyan_registry::{Protocol, apply::rejection, device};
 use futures_util::{StreamExt, stream};
 use std::time::{Duration, Instant};
@@ -27,6 +30,7 @@ impl RequestRouter {
         expected: &[v1::RegistryResult],
         deadline: Instant,
     ) -> Result<bool, Failure> {
+        let can_batch = shard.group().uses_later(LaterFeature::FleetOperations);
         let mut has_missing = false;
         let mut has_decided = false;
         let mut requests = Vec::new();
@@ -41,11 +45,11 @@ impl RequestRouter {
                 continue;
             }
             has_missing = true;
-            if put.has_link && shard.can_create_scl(&path)? {
+            if can_batch && shard.can_create_scl(&path)? {
                 if !std::mem::replace(&mut has_decided, true) {
                     let request = creation(shard, name, protocol);
                     let has_subscribers = self.may_have_root_subscriptions(shard, deadline).await;
-                    batch.scl_template = shard.scl_template(name, request, has_subscribers, deadline).await?;
+                    batch.scl_template = shard.scl_template(request, has_subscribers, deadline).await?;
                 }
                 put.needs_scl = batch.scl_template.is_some();
             }

@@ -110,10 +110,8 @@ impl RequestRouter {
             None => {
                 let mut expected = shard.try_operations(operations.clone())?;
                 for (operation, result) in operations.iter_mut().zip(&mut expected) {
-                    if matches!(
-                        operation.kind,
-                        Some(Operation::Put(_) | Operation::Claim(_) | Operation::Link(_))
-                    ) && result.status() == RegistryStatus::Created
+                    if matches!(operation.kind, Some(Operation::Put(_) | Operation::Claim(_)))
+                        && result.status() == RegistryStatus::Created
                         && let Err(full) = shard.check_disk_space()
                     {
                         *result = rejection(full.info);

@@ -1,6 +1,6 @@
 //! Decides the template from which a registry batch creates the scls of its new devices (docs/decisions/0147).
 //!
-//! The template passes the checks of an ordinary request, except for the link, which the batch's client has claimed.
+//! The template passes the checks of an ordinary request, except for the link, which each scl replaces with its own.
 
 use super::{
     authorise::Leases,
@@ -8,28 +8,38 @@ use super::{
 };
 use crate::subtree::{Lease, ShardError, ShardHandle, Source};
 use banyan_model::{
-    Operation, Path, RequestId, RequestPrimitive, internal::deletion, outbox::ENTRIES_MAX, waiting,
+    Body, Operation, Path, RequestId, RequestPrimitive, TreeView,
+    internal::{deletion, links_at},
+    key::Key,
+    outbox::ENTRIES_MAX,
+    waiting,
 };
 use banyan_proto::v1;
-use banyan_registry::device;
-use std::time::Instant;
+use std::{ops::ControlFlow, time::Instant};
 
 /// Number of new scls that sclBase's shard may not know yet. A full queue would lose their oneM2M notifications.
 const UNREPORTED_MAX: u64 = ENTRIES_MAX / 2;
 
 impl ShardHandle {
-    /// Returns false if the creation of an scl would be rejected because of its path, or would have to wait.
+    /// Returns false if a batch cannot create an scl: its path is invalid or being deleted, or another SCL has used its link.
     pub(crate) fn can_create_scl(&self, path: &Path) -> Result<bool, ShardError> {
         self.inner.read(|view| {
             let is_own = path.is_sound() && view.answers_for(path.slot());
-            Ok(is_own && deletion::deleted_root(view, path)?.is_none())
+            if !is_own || deletion::deleted_root(view, path)?.is_some() {
+                return Ok(false);
+            }
+            let mut is_free = true;
+            view.scan(&links_at(path), false, &mut |entry, _| {
+                is_free = Key::link_entry(entry).is_some_and(|(_, scl)| path.name() == Some(&scl));
+                if is_free { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            })?;
+            Ok(is_free)
         })
     }
 
-    /// Returns the template for scls like that of one device; `None` if its `request` would be rejected.
+    /// Returns the template for scls like the one that a request creates; `None` if the request would be rejected.
     pub(crate) async fn scl_template(
         &self,
-        name: &str,
         request: RequestPrimitive,
         has_subscribers: bool,
         deadline: Instant,
@@ -42,11 +52,13 @@ impl ShardHandle {
             ));
         }
         let arrived = Instant::now();
-        let link = device::link(name);
+        let Body::Representation(scl) = &request.body else { return Ok(None) };
+        let [link, name] =
+            ["link", "sclId"].map(|attribute| scl.text(attribute).unwrap_or_default().to_owned());
         let claimed = Lease { representation: None, asked: arrived, until: deadline, is_unsure: false };
         let mut leases = Leases::new();
         leases.push((Source::Overlapping(link.clone()), claimed.clone()));
-        leases.push((Source::LinkEntry { link, scl: name.to_owned() }, claimed));
+        leases.push((Source::LinkEntry { link, scl: name }, claimed));
         loop {
             let id = RequestId::default();
             match shard.read(|view| decide(shard, view, request.clone(), id, None, &leases, arrived))? {

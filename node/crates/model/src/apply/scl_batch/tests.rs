@@ -1,6 +1,6 @@
 use super::*;
 use crate::{
-    Command, Operation, RequestId, ResponsePrimitive, StatusCode, Timestamp, Value,
+    Command, Operation, RequestId, ResponsePrimitive, StatusCode, Timestamp,
     apply::{Journal, apply},
     fixture::{path, scl},
     memory::Memory,
@@ -23,7 +23,7 @@ fn attributes(of: ResourceType, texts: &[(&'static str, &str)]) -> Representatio
 }
 
 fn own(name: &str) -> Representation {
-    attributes(ResourceType::Scl, &[("sclId", name), ("link", &format!("http://{name}.invalid/m2m"))])
+    attributes(ResourceType::Scl, &[("sclId", name), ("link", &links::of_device(name))])
 }
 
 fn template(texts: &[(&'static str, &str)]) -> Representation {
@@ -50,6 +50,11 @@ fn by_requests(template: &Representation) -> Memory {
     for name in NAMES {
         let mut scl = template.clone();
         scl.patch(&own(name));
+        run(
+            &mut memory,
+            CREATED,
+            Operation::EnterLink { link: links::of_device(name), scl: name.to_owned() },
+        );
         run(&mut memory, CREATED, create(&format!("scls/{name}"), scl).naming_members());
     }
     memory
@@ -62,7 +67,8 @@ fn in_batch(template: &Representation, names_members: bool) -> Memory {
     let mut transaction = Transaction::unordered(&memory, &scl, CREATED, &journal);
     let mut batch = SclBatch::new(template.clone(), names_members);
     for name in NAMES {
-        batch.create(&mut transaction, &path(&format!("scls/{name}")), &own(name)).unwrap().unwrap();
+        let own = Representation::new(ResourceType::Scl);
+        batch.create(&mut transaction, &path(&format!("scls/{name}")), &own).unwrap().unwrap();
     }
     let done = ResponsePrimitive::status(StatusCode::Ok);
     let outcome = transaction.finish(RequestId::default(), done, &mut journal).unwrap();
