@@ -20,9 +20,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use cluster_tests::cluster::Config;
-use futures_util::future::join_all;
+use futures_util::{StreamExt, stream};
 
 use crate::support::{busy, cluster};
+
+/// Number of transcripts that run at a time. With more, a registration can time out on a machine that other tests keep busy.
+const CONCURRENT: usize = 3;
 
 #[test]
 fn every_onem2m_transcript_passes() {
@@ -35,9 +38,10 @@ fn every_onem2m_transcript_passes() {
         let edges = cluster.edges();
         // This transcript subscribes to CSEBase, so it would be notified of what the others create there.
         let first = dir.join("subscriptions.txt");
-        let mut faults = transcript::play(&first, &edges).await;
-        let others = files.iter().filter(|file| **file != first);
-        faults.extend(join_all(others.map(|file| transcript::play(file, &edges))).await.concat());
-        assert!(faults.is_empty(), "{} steps failed:\n{}", faults.len(), faults.join("\n"));
+        let mut results = vec![transcript::play(&first, &edges).await];
+        let others = files.iter().filter(|file| **file != first).map(|file| transcript::play(file, &edges));
+        results.extend(stream::iter(others).buffer_unordered(CONCURRENT).collect::<Vec<_>>().await);
+        let faults: Vec<_> = results.into_iter().filter_map(Result::err).collect();
+        assert!(faults.is_empty(), "{} transcripts failed:\n{}", faults.len(), faults.join("\n"));
     });
 }

@@ -18,8 +18,7 @@ fn settings_accept_unknown_definitions_and_legacy_clients_of_release_3() {
         let cluster = cluster(Config { onem2m: true, onem2m_settings, ..Config::default() }).await;
         let edges = cluster.edges();
         let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/onem2m/lenient.txt");
-        let faults = transcript::play(&file, &edges).await;
-        assert!(faults.is_empty(), "{}", faults.join("\n"));
+        transcript::play(&file, &edges).await.unwrap_or_else(|fault| panic!("{fault}"));
 
         // The socket has a port, but does not listen yet.
         let socket = TcpSocket::new_v4().expect("a socket");

@@ -36,13 +36,12 @@ struct Player {
     variables: Vec<(String, String)>,
 }
 
-/// Returns the steps that failed.
-pub(crate) async fn play(file: &Path, edges: &[String]) -> Vec<String> {
+/// Stops at the first step that fails, because the later ones depend on it and would wait for their timeouts.
+pub(crate) async fn play(file: &Path, edges: &[String]) -> Result<(), String> {
     let receiver = Subscriber::start().await;
     let variables = vec![("$URL".to_owned(), receiver.contact(""))];
     let mut player = Player { receiver, taken: HashMap::new(), variables };
     let text = std::fs::read_to_string(file).expect("a transcript");
-    let mut faults = Vec::new();
     for (at, line) in text.lines().enumerate().filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
     {
         let line = player
@@ -55,17 +54,16 @@ pub(crate) async fn play(file: &Path, edges: &[String]) -> Vec<String> {
             .map_or((&*line, Instant::now()), |step| (step, Instant::now() + TIMEOUT));
         while let Err(fault) = player.step(step, &edges[at % edges.len()]).await {
             if Instant::now() >= deadline {
-                faults.push(format!(
+                return Err(format!(
                     "{}:{}: {step}\n    but: {fault}",
                     file.file_name().expect("a name").display(),
                     at + 1
                 ));
-                break;
             }
             sleep(Duration::from_millis(50)).await;
         }
     }
-    faults
+    Ok(())
 }
 
 impl Player {

@@ -101,7 +101,7 @@ fn resources() -> PathBuf {
 
 async fn play(programs: &Binaries, dir: &std::path::Path, node_settings: &str, transcript: &str) {
     let scl = Scl::start_with(programs, dir, [node_settings, "[onem2m]\nenabled = true\n"]).await;
-    let faults = transcript::play(&kept().join("onem2m").join(transcript), &[EDGE.to_owned()]).await;
-    assert!(faults.is_empty(), "{}", faults.join("\n"));
+    let file = kept().join("onem2m").join(transcript);
+    transcript::play(&file, &[EDGE.to_owned()]).await.unwrap_or_else(|fault| panic!("{fault}"));
     scl.stop();
 }
