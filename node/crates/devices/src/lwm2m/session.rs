@@ -241,12 +241,12 @@ impl<'a> Lwm2mSession<'a> {
     }
 
     /// Checks that the device is awake, then records that it is about to receive an operation. Returns false if the
-    /// operation must not be sent.
+    /// operation must not be sent. Without the cluster's confirmation, the session is repeated at the device's next message.
     pub(super) async fn record_start(&mut self, key: &str) -> Result<bool, SessionError> {
         self.ensure_awake().await?;
         let server = self.server;
         let start = server.results.record_start(&server.scl, &self.device.path, &mut self.state, "", key);
-        Ok(start.await == Some(true))
+        start.await.ok_or_else(|| SessionError::Tree("the start of a command was not confirmed".to_owned()))
     }
 
     pub(super) async fn store(&mut self, outcome: Outcome) -> Result<(), SessionError> {
