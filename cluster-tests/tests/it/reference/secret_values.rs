@@ -131,6 +131,15 @@ async fn until_campaign(site: &Installation, state: &str) {
     .await;
 }
 
+async fn until_app_has_secrets(site: &Installation, when: &str) {
+    let app = Client::with_password(&site.edges[1], "app", LOGIN);
+    eventually(TIMEOUT, async || match app.get(&format!("/m2m/applications/app/{DESIRED}")).await {
+        reply if reply.status == 200 && reply.json() == document("app", "override") => Ok(()),
+        reply => Err(format!("{when}: {}", reply.text())),
+    })
+    .await;
+}
+
 /// Each application receives its document, and reports it back.
 async fn check_applications(site: &Installation) {
     let edge = &site.edges[1];
@@ -148,12 +157,8 @@ async fn check_applications(site: &Installation) {
     })
     .await;
 
+    until_app_has_secrets(site, "after the import").await;
     let app = Client::with_password(edge, "app", LOGIN);
-    eventually(TIMEOUT, async || match app.get(&format!("/m2m/applications/app/{DESIRED}")).await {
-        reply if reply.status == 200 && reply.json() == document("app", "override") => Ok(()),
-        reply => Err(reply.text().to_owned()),
-    })
-    .await;
     let containers = "/m2m/applications/app/containers";
     app.post(containers, json!({"container": {"id": "reported"}})).await.expect(201);
     let reported = format!("{containers}/reported/contentInstances");
@@ -338,13 +343,13 @@ fn a_secret_reaches_its_devices_and_appears_nowhere_else() {
             });
         }
         site.start_cluster().await;
-        let app = Client::with_password(&site.edges[1], "app", LOGIN);
-        let desired = format!("/m2m/applications/app/{DESIRED}");
-        eventually(TIMEOUT, async || match app.get(&desired).await {
-            reply if reply.status == 200 && reply.json() == document("app", "override") => Ok(()),
-            reply => Err(format!("after a new key-encryption key: {}", reply.text())),
-        })
-        .await;
+        until_app_has_secrets(&site, "after a new key-encryption key").await;
+        site.stop_cluster(Signal::Terminate).await;
+
+        let restore = format!("restore = {:?}\nrestore_read_only = true", site.path("full"));
+        let mut copy = site.init_copy(&restore).await;
+        copy.start_cluster().await;
+        until_app_has_secrets(&copy, "after a restore").await;
     });
 }
 
