@@ -213,8 +213,7 @@ impl Devices {
     /// Returns the change that sets a device's connection request credentials. They are set whenever the device boots,
     /// and when it has a new password, from which they are derived.
     async fn credentials(&self, device: &Path, inform: &Inform, is_new_password: bool) -> Option<Change> {
-        let starts = |event: &Event| matches!(event.code.as_str(), "0 BOOTSTRAP" | "1 BOOT");
-        if !is_new_password && !inform.events.iter().any(starts) {
+        if !is_new_password && !internal::has_restarted(&inform.events) {
             return None;
         }
         let (user, password) = self.logins.for_connection_requests(device).await?;

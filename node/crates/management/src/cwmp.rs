@@ -4,7 +4,7 @@ mod datagram;
 mod message;
 mod request;
 
-mod command;
+pub(crate) mod command;
 mod session;
 
 pub use crate::{

@@ -6,6 +6,8 @@ use crate::{
     dm::Work,
 };
 
+pub use crate::cwmp::command::has_restarted;
+
 /// Tells a session that has just begun whether its Inform, whose text this is, repeats a failed session.
 pub fn read_retry_count(session: &mut Session, inform: &str) {
     session.read_retry_count(inform);

@@ -263,7 +263,8 @@ impl Command {
     }
 }
 
-fn has_restarted(events: &[Event]) -> bool {
+/// Returns true if the events of an Inform report a boot or a factory reset.
+pub fn has_restarted(events: &[Event]) -> bool {
     events.iter().any(|event| matches!(event.code.as_str(), "0 BOOTSTRAP" | "1 BOOT"))
 }
 
