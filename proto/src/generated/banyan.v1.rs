@@ -2973,7 +2973,7 @@ pub struct PutDevice {
     #[prost(message, optional, tag = "11")]
     pub enrollment: ::core::option::Option<NewSecret>,
     /// Set by the leader: the operation creates the device's scl from the batch's template.
-    #[prost(bool, tag = "12")]
+    #[prost(bool, tag = "13")]
     pub needs_scl: bool,
 }
 /// `replaces` is a device that the login name points to, although its record does not have that name.
