@@ -72,7 +72,8 @@ pub(super) fn create<V: TreeView>(
         return Ok(Err(refusal));
     }
 
-    let resource = put(writer, entity, path, representation.clone(), notify_media)?;
+    let resource = prepare(writer, entity, path, representation.clone(), notify_media);
+    writer.put_resource(resource.clone())?;
     put_children(writer, &resource, path, resource_type)?;
     writer.count_resources(path, 1)?;
     match resource_type {
@@ -103,14 +104,14 @@ pub(super) fn create<V: TreeView>(
     Ok(Ok(response))
 }
 
-/// Writes a new resource without its collections, and returns it.
-pub(super) fn put<V: TreeView>(
+/// Returns a new resource, which the caller must write, and schedules its expiry.
+pub(super) fn prepare<V: TreeView>(
     writer: &mut CommandContext<'_, V>,
     entity: &Entity,
     path: &Path,
     mut representation: Representation,
     notify_media: NotifyMedia,
-) -> Result<Resource, V::Error> {
+) -> Resource {
     if let Some(id) = representation.resource_type.id_attribute() {
         representation.remove(id.field.name);
     }
@@ -120,10 +121,7 @@ pub(super) fn put<V: TreeView>(
     writer.bind(&mut representation);
     writer.reschedule_expiry(path, None, representation.datetime("expirationTime"));
     let creator = entity.0.clone();
-    let resource =
-        Resource { path: path.clone(), representation, creator, version: 1, subscriptions: 0, notify_media };
-    writer.put_resource(resource.clone())?;
-    Ok(resource)
+    Resource { path: path.clone(), representation, creator, version: 1, subscriptions: 0, notify_media }
 }
 
 /// Updates a collection of the same subtree after one of its children was created or deleted.

@@ -39,13 +39,10 @@ impl SclBatch {
         }
         let mut attributes = self.template.clone();
         attributes.patch(own);
-        let name = path.name().unwrap_or_default();
-        let link = links::of_device(name);
-        let at = u64::try_from(writer.at.0).unwrap_or(0);
-        writer.staged.put(Key::link(path, &link, name), Record::Pointer(at));
-        attributes.set("link", Value::Text(link));
+        attributes.set("link", Value::Text(links::of_device(path.name().unwrap_or_default())));
         let creator = Entity(writer.scl.base.clone());
-        let scl = create::put(writer, &creator, path, attributes, NotifyMedia::default())?;
+        let scl = create::prepare(writer, &creator, path, attributes, NotifyMedia::default());
+        writer.put_device_scl(scl.clone());
         // A collection needs no record until it changes, unless it inherits an access right.
         if scl.representation.get("accessRightID").is_some()
             || extra::of(&scl.representation).next().is_some()

@@ -157,6 +157,12 @@ impl<'a, V: TreeView> CommandContext<'a, V> {
         Ok(())
     }
 
+    /// Like [`Self::put_resource`], for a new scl whose link encodes its name.
+    pub(super) fn put_device_scl(&mut self, scl: Resource) {
+        self.reindex(None, index::of_device_scl(&scl));
+        self.staged.put(Key::resource(&scl.path), Record::Resource(scl));
+    }
+
     /// Deletes a resource with its index entries; `resource` must be the stored state.
     pub(super) fn delete_resource(&mut self, resource: &Resource) {
         self.reindex(Some(index::of_resource(resource)), BTreeSet::new());

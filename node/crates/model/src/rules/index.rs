@@ -32,6 +32,15 @@ pub fn is_indexed(resource_type: ResourceType) -> bool {
 
 /// Returns the index entries of a resource.
 pub fn of_resource(resource: &Resource) -> BTreeSet<Key> {
+    entries(resource, |_| true)
+}
+
+/// Returns the index entries of an scl whose link encodes its name, so that `route` finds it without entries for the link.
+pub(crate) fn of_device_scl(scl: &Resource) -> BTreeSet<Key> {
+    entries(scl, |term| !matches!(term, Term::Link(_) | Term::Within(_)))
+}
+
+fn entries(resource: &Resource, is_needed: fn(Term<'_>) -> bool) -> BTreeSet<Key> {
     let Resource { path, representation, .. } = resource;
     if !is_indexed(representation.resource_type) {
         return BTreeSet::new();
@@ -39,9 +48,7 @@ pub fn of_resource(resource: &Resource) -> BTreeSet<Key> {
     let strings = search_strings(representation).iter().map(|text| Term::SearchString(text));
     let terms = strings.chain([Term::Type(representation.resource_type)]);
     let mut keys: BTreeSet<Key> = terms.map(|term| Key::index(term, path)).collect();
-    route::index(representation, |term| {
-        keys.insert(Key::index(term, path));
-    });
+    route::index(representation, |term| keys.extend(is_needed(term).then(|| Key::index(term, path))));
     keys
 }
 

@@ -4,12 +4,15 @@
 //! The links of one host are stored together, because only they can overlap. An entry is added before the SCL registers
 //! and remains after it deregisters, so an entry is only a hint at which scl to check.
 //!
-//! The link of an imported device encodes the name of its scl, so that the entry is in the scl's own slot (docs/decisions/0147).
+//! The link of an imported device encodes the name of its scl, which therefore needs no entry. The entries of other SCLs with that host
+//! are in the slot of that scl (docs/decisions/0147).
 
 use crate::{
     Path, TreeView,
+    announce::scl_path,
     entity::normal,
     key::{Key, Range},
+    record::Record,
     route::{self, prefixes},
     value::NamedReference,
 };
@@ -25,12 +28,13 @@ const LABEL_BYTES_MAX: usize = 63;
 /// is that of an imported device.
 pub fn place(link: &str) -> Path {
     let link = normal(link);
-    let origin = prefixes(&link).last().unwrap_or_default();
-    let name = device_at(origin).unwrap_or_else(|| format!("/{origin}"));
-    Path::from_segments(vec!["scls".to_owned(), name])
+    named_scl(&link).unwrap_or_else(|| {
+        let origin = prefixes(&link).last().unwrap_or_default();
+        Path::from_segments(vec!["scls".to_owned(), format!("/{origin}")])
+    })
 }
 
-/// Returns the link whose entry is stored with the scl that has this name.
+/// Returns the link whose host encodes the name of an scl.
 pub(crate) fn of_device(name: &str) -> String {
     // Host names ignore case, and the names of scls do not.
     let mut labels = BASE32_DNSSEC.encode(name.as_bytes());
@@ -40,11 +44,12 @@ pub(crate) fn of_device(name: &str) -> String {
     format!("http://{labels}.{DEVICE_DOMAIN}/m2m")
 }
 
-/// Returns the name that the origin of a link from [`of_device`] encodes.
-fn device_at(origin: &str) -> Option<String> {
-    let labels = origin.strip_prefix("http://")?.strip_suffix(DEVICE_DOMAIN)?.strip_suffix('.')?;
+/// Returns the scl that the host of a URI in its normal form encodes. It may not exist, or may have another link.
+pub(crate) fn named_scl(uri: &str) -> Option<Path> {
+    let host = prefixes(uri).last()?.strip_prefix("http://")?;
+    let labels = host.strip_suffix(DEVICE_DOMAIN)?.strip_suffix('.')?;
     let name = String::from_utf8(BASE32_DNSSEC.decode(labels.replace('.', "").as_bytes()).ok()?).ok()?;
-    crate::path::is_sound(&name).then_some(name)
+    crate::path::is_sound(&name).then(|| scl_path(&name))
 }
 
 /// Returns the entries whose link is equal to, above or below this URI, at most `max`, each with the id of the SCL.
@@ -72,14 +77,26 @@ pub fn overlapping<V: TreeView>(view: &V, uri: &str, max: usize) -> Result<Vec<N
             break;
         }
     }
+    if let Some(named) = implied_entry(view, &uri)?.filter(|named| !found.contains(named)) {
+        found.insert(0, named);
+    }
     found.retain(|entry| route::is_at_or_below(&entry.uri, &uri) || route::is_at_or_below(&uri, &entry.uri));
+    found.truncate(max);
     Ok(found)
+}
+
+/// Returns the entry for the scl that the host of a URI encodes, if that scl exists.
+fn implied_entry<V: TreeView>(view: &V, uri: &str) -> Result<Option<NamedReference>, V::Error> {
+    let Some(path) = named_scl(uri) else { return Ok(None) };
+    let Some(Record::Resource(scl)) = view.get(&Key::resource(&path))? else { return Ok(None) };
+    let entry = path.name().zip(scl.representation.text("link"));
+    Ok(entry.map(|(id, link)| NamedReference { id: id.to_owned(), uri: normal(link).into_owned() }))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{memory::Memory, record::Record, view::Change};
+    use crate::{memory::Memory, view::Change};
 
     #[test]
     fn the_link_of_a_device_is_a_valid_host_and_is_stored_with_its_scl() {

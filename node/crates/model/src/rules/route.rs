@@ -17,6 +17,7 @@ use crate::{
     channel,
     entity::normal,
     key::{Key, Range, Term},
+    links,
     tree::Tree,
     value::NamedReference,
 };
@@ -254,10 +255,24 @@ fn scls<V: TreeView>(tree: &Tree<'_, V>, term: Term<'_>, max: usize) -> Result<V
         }
         ControlFlow::Continue(())
     })?;
-    match corrupt {
-        Some(corrupt) => Err(corrupt),
-        None => Ok(scls),
+    if let Some(corrupt) = corrupt {
+        return Err(corrupt);
     }
+    if let Some(named) = named_by(tree, term)?.filter(|named| !scls.contains(named)) {
+        scls.insert(0, named);
+        scls.truncate(max);
+    }
+    Ok(scls)
+}
+
+/// Returns the scl that has a term and whose name the term's host encodes. An import writes no entry for such a term.
+fn named_by<V: TreeView>(tree: &Tree<'_, V>, term: Term<'_>) -> Result<Option<Path>, V::Error> {
+    let (Term::Link(uri) | Term::Within(uri)) = term else { return Ok(None) };
+    let Some(path) = links::named_scl(uri) else { return Ok(None) };
+    let Some(scl) = tree.resource(&path)? else { return Ok(None) };
+    let mut has_term = false;
+    index(&scl.representation, |own| has_term |= own == term);
+    Ok(has_term.then_some(path))
 }
 
 fn registered_with<V: TreeView>(

@@ -718,7 +718,8 @@ impl Range {
 
     /// All entries of the link index at a place.
     pub(crate) fn links_at(place: &Path) -> Range {
-        Range::prefix(space(place), vec![LINK])
+        // UTF-8 has no byte 0xff. The state store reads a range faster if its ends have the same kind.
+        Range { space: space(place), from: vec![LINK], to: vec![LINK, u8::MAX] }
     }
 
     /// The entries of the SCLs whose `link` is below this URI, in its normal form.

@@ -3,11 +3,14 @@ use crate::{
     Command, Operation, RequestId, ResponsePrimitive, StatusCode, Timestamp,
     apply::{Journal, apply},
     fixture::{path, scl},
+    key::Term,
     memory::Memory,
     primitive::Conditions,
     record::Resource,
     restored::ResourceCopy,
+    route,
     tree::Tree,
+    value::NamedReference,
     waiting,
 };
 
@@ -95,7 +98,7 @@ fn stored_resources(memory: &Memory) -> usize {
 
 #[track_caller]
 fn assert_same_tree(batched: &Memory, ordinary: &Memory) {
-    for (key, record) in &ordinary.records {
+    for (key, record) in ordinary.records.iter().filter(|(key, _)| !is_for_link(key)) {
         let stored = batched.records.get(key);
         assert!(
             stored == Some(record) || stored.is_none() && matches!(record, Record::Resource(_)),
@@ -105,6 +108,47 @@ fn assert_same_tree(batched: &Memory, ordinary: &Memory) {
     assert!(batched.records.keys().all(|key| ordinary.records.contains_key(key)));
     for root in NAMES.map(|name| path(&format!("scls/{name}"))) {
         assert_eq!(descendants(batched, &root), descendants(ordinary, &root));
+    }
+    assert_same_routes(batched, ordinary);
+}
+
+fn origin(name: &str) -> String {
+    links::of_device(name).trim_end_matches("/m2m").to_owned()
+}
+
+/// Returns true for the entries that a batch omits.
+fn is_for_link(key: &Key) -> bool {
+    NAMES.iter().any(|name| {
+        let (at, link) = (path(&format!("scls/{name}")), links::of_device(name));
+        let terms = [Term::Link(&link), Term::Within(&origin(name))].map(|term| Key::index(term, &at));
+        terms.contains(key) || *key == Key::link(&at, &link, name)
+    })
+}
+
+#[track_caller]
+fn assert_same_routes(batched: &Memory, ordinary: &Memory) {
+    let scl = scl();
+    let rests = ["", "/", "/m2m", "/m2m/applications/x", "/m2monitor", "/other", ":80/m2m", ":81/m2m"];
+    for uri in NAMES.iter().flat_map(|name| rests.map(|rest| origin(name) + rest)) {
+        let [found, expected] = [batched, ordinary].map(|memory| {
+            let tree = Tree::new(memory, &scl);
+            let overlapping = route::overlapping(&tree, &uri, 9).unwrap();
+            (route::find(&tree, &uri).unwrap(), route::linked(&tree, &uri, 9).unwrap(), overlapping)
+        });
+        assert_eq!(found, expected, "{uri}");
+        assert_eq!(links::overlapping(batched, &uri, 9).unwrap(), expected.2, "{uri}");
+    }
+}
+
+#[test]
+fn an_imported_scl_is_found_by_its_link_without_any_entry() {
+    let batched = in_batch(&template(&[]), true);
+    assert!(!batched.records.keys().any(is_for_link));
+    let expected = [NamedReference { id: "b".to_owned(), uri: links::of_device("b") }];
+    for memory in [&batched, &by_requests(&template(&[]))] {
+        let scl = scl();
+        assert_eq!(route::overlapping(&Tree::new(memory, &scl), &origin("b"), 9).unwrap(), expected);
+        assert_eq!(links::overlapping(memory, &origin("b"), 9).unwrap(), expected);
     }
 }
 
@@ -124,6 +168,7 @@ fn a_batch_stores_no_collections_and_behaves_like_requests() {
     };
     let mut policies = Representation::new(ResourceType::Scl);
     policies.set("accessRightID", right());
+    let moved = attributes(ResourceType::Scl, &[("link", &(origin("c") + "/other"))]);
     let subscription = attributes(ResourceType::Subscription, &[("contact", "http://example.com/")]);
     let delete = |at| Operation::Delete { path: path(at), conditions: Conditions::default() };
     for (number, (operation, status)) in (1..).zip([
@@ -140,6 +185,7 @@ fn a_batch_stores_no_collections_and_behaves_like_requests() {
             StatusCode::NotFound,
         ),
         (Operation::Patch { path: path("scls/c"), changes: policies }, StatusCode::Ok),
+        (Operation::Patch { path: path("scls/c"), changes: moved }, StatusCode::Ok),
         (delete("scls/c/containers"), StatusCode::MethodNotAllowed),
         (delete("scls/a"), StatusCode::Ok),
         (delete("scls/b"), StatusCode::Ok),
@@ -156,7 +202,9 @@ fn a_batch_stores_no_collections_and_behaves_like_requests() {
 #[test]
 fn collections_that_inherit_an_access_right_are_stored() {
     let template = template(&[("accessRightID", "/m2m/accessRights/r")]);
-    assert_eq!(in_batch(&template, true).records, by_requests(&template).records);
+    let mut expected = by_requests(&template).records;
+    expected.retain(|key, _| !is_for_link(key));
+    assert_eq!(in_batch(&template, true).records, expected);
 }
 
 #[test]
