@@ -124,6 +124,11 @@ async fn list_and_disconnect(site: &Site) {
     assert_eq!(site.paged("client list", "clients").await, ["a", "a", "b", "c", "d/1"]);
     assert_eq!(site.gauge("banyan_edge_mqtt_sessions").await, 5.0);
     assert_eq!(site.gauge("banyan_edge_mqtt_subscriptions").await, 1.0);
+    // These two clients are at the same edge, and belong to the same application.
+    for number in [0, 2] {
+        clients[number].subscribe("cmnd/#", QoS::AtLeastOnce).await.expect("the subscription is granted");
+    }
+    assert_eq!(site.gauge("banyan_edge_mqtt_topic_filters").await, 2.0);
 
     let listed = operator.get("/m2m/mqtt/clients?device=lamp&details=true").await.expect(200).json();
     let [lamp] = &listed["clients"].as_array().expect("a list")[..] else { panic!("{listed}") };
@@ -158,7 +163,8 @@ async fn list_and_disconnect(site: &Site) {
         lamp["history"].to_string().contains("an operator has disconnected")
     })
     .await;
-    assert_eq!(site.gauge("banyan_edge_mqtt_subscriptions").await, 0.0);
+    assert_eq!(site.gauge("banyan_edge_mqtt_subscriptions").await, 2.0);
+    assert_eq!(site.gauge("banyan_edge_mqtt_topic_filters").await, 1.0);
 }
 
 async fn backlog_and_offline_sessions(site: &Site) {

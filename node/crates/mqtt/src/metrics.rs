@@ -36,6 +36,7 @@ pub(crate) struct MqttMetrics {
     pub(crate) clean_sessions: Gauge,
     pub(crate) persistent_sessions: Gauge,
     pub(crate) subscriptions: Gauge,
+    pub(crate) topic_filters: Gauge,
     pub(crate) refusals: MqttRefusals,
     /// Has the histories of the devices, once the listeners serve.
     pub(crate) presence: OnceLock<Arc<Presence>>,
@@ -132,6 +133,11 @@ impl ProtocolMetrics for MqttMetrics {
             "Subscriptions of the connected MQTT clients.",
             self.subscriptions.get(),
         )?;
+        page.gauge(
+            "edge_mqtt_topic_filters",
+            "Distinct topics and filters that the connected MQTT clients subscribe to.",
+            self.topic_filters.get(),
+        )?;
         page.histogram(
             "edge_mqtt_message_seconds",
             "Time from the arrival of an MQTT message to its acknowledgement.",
@@ -165,6 +171,7 @@ impl Default for MqttMetrics {
             clean_sessions: Gauge::default(),
             persistent_sessions: Gauge::default(),
             subscriptions: Gauge::default(),
+            topic_filters: Gauge::default(),
             refusals: MqttRefusals::default(),
             presence: OnceLock::new(),
             spaces: Vec::new(),

@@ -206,7 +206,7 @@ impl Inbound for MqttListeners {
             },
             queue: self.settings.queue_limits(),
             batcher: Arc::new(Batcher::new(edge.client.clone(), Arc::clone(&self.metrics))),
-            feeds: Feeds::start(edge.client.clone()),
+            feeds: Feeds::start(edge.client.clone(), self.metrics.topic_filters.clone()),
             guard: Arc::clone(&edge.guard),
             unreached: Arc::clone(&cluster.forwarder().unreached),
             api: cluster.topic_api.clone(),

@@ -19,6 +19,7 @@ use super::{
 };
 use banyan_broker::{Position, Slots};
 use banyan_client::Client;
+use banyan_metrics::Gauge;
 use banyan_model::{path::Slot, placement::NodeId};
 use banyan_net::{FairQueue, TenantMemory};
 use banyan_proto::v1::{self, feed_event::Kind as Event, feed_request::Kind as Request};
@@ -75,12 +76,12 @@ pub(super) struct Registration {
 
 impl Feeds {
     /// Starts the feeds. They run until the result is dropped.
-    pub(super) fn start(client: Client) -> Arc<Feeds> {
+    pub(super) fn start(client: Client, filter_count: Gauge) -> Arc<Feeds> {
         let feeds = Arc::new(Feeds {
             client,
             edge: rand::random(),
             reads_opening: FairQueue::new(READS_OPENING_MAX),
-            state: Mutex::default(),
+            state: Mutex::new(State { filters: Filters::new(filter_count), ..State::default() }),
             detached: Arc::default(),
             inbox_bytes: Arc::default(),
             serials: AtomicU64::new(1),

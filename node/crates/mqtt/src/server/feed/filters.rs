@@ -13,6 +13,8 @@ use crate::{
     topics::Filter,
 };
 use banyan_broker::{Position, Slots};
+use banyan_edge_core::metrics::GaugeGuard;
+use banyan_metrics::Gauge;
 use banyan_model::{Entity, path::Slot};
 use banyan_proto::v1::{self, feed_request::Kind as Request};
 use std::{
@@ -48,6 +50,8 @@ pub(super) struct Filters {
     activations_by_scope: ScopeIndex,
     pub(super) members: Members,
     count: u64,
+    /// The number of filters, for the metrics.
+    gauge: Gauge,
 }
 
 struct FilterEntry {
@@ -56,6 +60,7 @@ struct FilterEntry {
     scopes: Vec<Option<Slot>>,
     /// By the serial number of their connections.
     subscribers: HashMap<u64, Subscriber>,
+    _counted: GaugeGuard<Gauge>,
 }
 
 struct Subscriber {
@@ -99,6 +104,10 @@ impl FilterEntry {
 }
 
 impl Filters {
+    pub(super) fn new(gauge: Gauge) -> Filters {
+        Filters { gauge, ..Filters::default() }
+    }
+
     pub(super) fn subscribe(
         &mut self,
         shards: &mut Shards,
@@ -150,8 +159,13 @@ impl Filters {
         self.count += 1;
         let id = self.count;
         let filter = Arc::clone(&subscription.filter);
-        let entry =
-            FilterEntry { key: Arc::new(key), scopes: scopes(&filter), filter, subscribers: HashMap::new() };
+        let entry = FilterEntry {
+            key: Arc::new(key),
+            scopes: scopes(&filter),
+            filter,
+            subscribers: HashMap::new(),
+            _counted: GaugeGuard::of(self.gauge.clone()),
+        };
         if !entry.is_shared() {
             shards.send(&entry.scopes, |slots| entry.add_request(id, slots));
         }
