@@ -151,6 +151,8 @@ struct State {
     reports: Vec<(String, String)>,
     tasks: Vec<Task>,
     effects: Vec<Effect>,
+    /// The passwords of the transfers that were requested.
+    transfer_passwords: Vec<String>,
     /// Number of sessions that have failed since the last successful one.
     failures: u32,
     /// Number of messages sent, used to generate their ids.
@@ -219,6 +221,7 @@ impl CwmpBox {
             reports: Vec::new(),
             tasks: Vec::new(),
             effects: Vec::new(),
+            transfer_passwords: Vec::new(),
             failures: 0,
             messages: 0,
             challenge: None,
@@ -231,6 +234,11 @@ impl CwmpBox {
     /// Returns everything that the device has done, in order.
     pub fn effects(&self) -> Vec<Effect> {
         self.state.lock().effects.clone()
+    }
+
+    /// Returns the password of each transfer that was requested, in order.
+    pub fn transfer_passwords(&self) -> Vec<String> {
+        self.state.lock().transfer_passwords.clone()
     }
 
     /// Waits until the effects satisfy `enough`.

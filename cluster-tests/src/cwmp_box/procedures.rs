@@ -292,6 +292,7 @@ impl State {
             }
             _ => (arguments(call.element, ["DelaySeconds"])?[0], "M Upload"),
         };
+        self.transfer_passwords.push(password.to_owned());
         let transfer = Transfer::new(event, file_type, url, user, password);
         self.add_task(Work::Transfer(transfer), key, seconds(delay)?);
         Ok(if call.name == "ScheduleDownload" { String::new() } else { NOT_YET.to_owned() })

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use banyan_testkit::{skip::has_program, wait::eventually};
 use cluster_tests::binaries;
-use cluster_tests::cwmp_box::{self, CwmpBox, Kind, Parameter};
+use cluster_tests::cwmp_box::{self, CwmpBox, Kind, Parameter, Quirks};
 use cluster_tests::device::Device;
 use cluster_tests::fault::Signal;
 use cluster_tests::mqtt::{Connection, QoS};
@@ -73,6 +73,7 @@ async fn check_tr069(site: &Installation) -> String {
         user: "box".to_owned(),
         password: LOGIN.to_owned(),
         parameters: names.iter().map(|name| (name.clone(), Parameter::writable(Kind::Text, ""))).collect(),
+        habits: Quirks { downloads_fail: true, ..Quirks::default() },
         ..cwmp_box::Config::default()
     });
     let mut trace = Command::from(site.command("ctl device trace box"));
@@ -92,6 +93,14 @@ async fn check_tr069(site: &Installation) -> String {
     device.session(["1 BOOT"]).await.expect("a session");
     let expected = [CONTROL.to_owned(), secret("box"), secret("pin"), secret("named")];
     assert_eq!(names.map(|name| device.value(&name).expect("a parameter")), expected);
+    until_campaign(site, "running").await;
+
+    // A device gets one transfer at a time.
+    device.session(device.act().await).await.expect("a session");
+    let arguments = format!("url=http://files.invalid/{CONTROL} password={}", secret("upload"));
+    site.ctl(&format!("device run box upload {arguments} --no-wait"));
+    device.session(["2 PERIODIC"]).await.expect("a session");
+    assert_eq!(device.transfer_passwords(), [secret("download"), secret("upload")]);
     text
 }
 
@@ -289,7 +298,6 @@ fn a_secret_reaches_its_devices_and_appears_nowhere_else() {
         tokio::time::sleep(Duration::from_secs(1)).await;
         let trace = check_tr069(&site).await;
         check("the trace", trace.as_bytes(), CONTROL);
-        until_campaign(&site, "running").await;
         check_applications(&site).await;
         check_recorder(&site, &mut viewer).await;
 

@@ -9,7 +9,7 @@ use banyan_model::{
     Body, Entity, Method, Operation, Path, Representation, RequestPrimitive, ResourceType, StatusCode,
     Timestamp, Value, command_values, execute, primitive::Conditions, query::OpenCommand,
 };
-use banyan_registry::campaign::attempt;
+use banyan_registry::{campaign::attempt, masking::SecretMask, secret_values::explicit, values};
 use tokio::time::Instant;
 
 /// Names of the results that are written when a command is sent.
@@ -59,6 +59,18 @@ fn command(open: &OpenCommand) -> Option<Command> {
 pub(crate) fn name_of(open: &[OpenCommand], key: &str) -> Option<String> {
     let command = open.iter().find(|open| name(&open.path) == key)?.path.parent()?.parent()?;
     command.name().map(str::to_owned)
+}
+
+/// Masks the secret arguments of an open command that its fault quotes.
+pub(crate) fn mask_fault(open: &[OpenCommand], end: &mut CommandEnd) {
+    let command = open.iter().find(|open| name(&open.path) == end.key);
+    let Some((command, fault)) = command.zip(end.fault.as_mut()) else { return };
+    let secrets: Vec<_> = pairs(command.representation.get("execReqArgs"))
+        .into_iter()
+        .filter(|(name, _)| values::is_secret(name))
+        .map(|(name, text)| explicit(values::value(name, text)))
+        .collect();
+    fault.text = SecretMask::of(secrets.iter()).apply(&fault.text);
 }
 
 /// Records that a command is being sent. Returns false if it must not be sent: another session claimed it, it was
@@ -188,4 +200,24 @@ fn name(path: &Path) -> &str {
 /// Returns the names and values in execReqArgs or execResult.
 fn pairs(list: Option<&Value>) -> Vec<(String, String)> {
     command_values::pairs(list).map(|(name, value)| (name.to_owned(), value.trim().to_owned())).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use banyan_management::common::Fault;
+
+    #[test]
+    fn a_fault_does_not_quote_the_password_of_its_command() {
+        let arguments = [("username", "operator"), ("password", " correct-horse ")];
+        let mut representation = Representation::new(ResourceType::ExecInstance);
+        let arguments = arguments.map(|(name, text)| (name.to_owned(), text.to_owned()));
+        representation.set("execReqArgs", command_values::arguments(arguments));
+        let path = Path::parse("scls/box/mgmtObjs/download/execInstances/e1").unwrap();
+        let open = OpenCommand { path, cmd_type: "DOWNLOAD".to_owned(), representation, etag: String::new() };
+        let fault = Fault { code: "9012".to_owned(), text: "operator:correct-horse was rejected".to_owned() };
+        let mut end = CommandEnd { key: "e1".to_owned(), fault: Some(fault), results: Vec::new() };
+        mask_fault(&[open], &mut end);
+        assert_eq!(end.fault.unwrap().text, "operator:*** was rejected");
+    }
 }

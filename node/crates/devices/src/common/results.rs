@@ -99,7 +99,8 @@ impl ResultRecorder {
         let mgmt_objs = device.child("mgmtObjs");
         for outcome in outcomes {
             match outcome {
-                Outcome::Ended(command_end) => {
+                Outcome::Ended(mut command_end) => {
+                    commands::mask_fault(&state.commands, &mut command_end);
                     let fault =
                         command_end.fault.as_ref().map(|fault| format!("{} {}", fault.code, fault.text));
                     info!(%device, command = command_end.key, fault, "device command finished");

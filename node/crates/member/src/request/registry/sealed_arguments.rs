@@ -1,4 +1,4 @@
-//! Encrypts the secret arguments of campaigns, such as the password of a download (docs/campaigns.md).
+//! Encrypts the secret arguments of campaigns and commands, such as the password of a download (docs/campaigns.md).
 //!
 //! A campaign's argument is sealed for the campaign's creator before it enters the log, and sealed again for each device in the device's
 //! execInstance. Only an edge receives the plain text. Whoever copies a sealed text into another campaign or command gains nothing.
@@ -7,15 +7,17 @@ use super::Failure;
 use crate::{
     request::{OpenRequest, RequestRouter},
     security::DeviceSecrets,
+    subtree::ShardError,
 };
 use banyan_model::{
-    Body, Method, Value, command_values,
+    Body, Method, RequestPrimitive, Value, command_values,
     query::{DeviceState, OpenCommand},
 };
 use banyan_proto::{release::LaterFeature, v1};
 use banyan_registry::{
+    Protocol,
     campaign::{SEALED_PREFIX, elements, plain_secret},
-    values,
+    device, records, values,
 };
 use data_encoding::BASE64URL_NOPAD;
 use std::time::Instant;
@@ -38,6 +40,36 @@ pub(in crate::request) fn has_sealed_arguments(state: &DeviceState) -> bool {
 
 fn is_sealed(name: &str, text: &str) -> bool {
     text.starts_with(SEALED_PREFIX) && values::is_secret(name)
+}
+
+fn is_plain_secret(name: &str, text: &str) -> bool {
+    values::is_secret(name) && !text.is_empty() && !text.starts_with(SEALED_PREFIX)
+}
+
+/// Returns true if a request writes a campaign, or executes a command of an scl, with a secret argument in plain text.
+fn has_plain_secret(request: &RequestPrimitive) -> bool {
+    match (&request.body, request.target.segments()) {
+        (Body::Representation(body), _) => body.elements().iter().any(|one| plain_secret(one).is_some()),
+        // An update sets the defaults of a mgmtCmd, which applications read back.
+        (Body::Attribute { name, value }, [scls, _, objects, ..]) if request.method != Method::Update => {
+            [name, scls, objects] == [ARGUMENTS, "scls", "mgmtObjs"]
+                && command_values::pairs(Some(value)).any(|(name, text)| is_plain_secret(name, text))
+        }
+        _ => false,
+    }
+}
+
+/// Returns the name of the scl that a command is for, if an edge sends its commands. Any other scl reads them itself.
+fn managed_device(open: &OpenRequest) -> Result<Option<String>, ShardError> {
+    let scl = open.request.target.subtree().path();
+    let Some(name) = device::name_at(&scl) else { return Ok(None) };
+    let is_managed = |record: &v1::DeviceRecord| {
+        !record.is_deleted
+            && Protocol::stored(&record.protocol).is_managed()
+            && (record.contact_ms != 0 || device::has_credentials(record))
+    };
+    let record = open.shard.peek_records(|view| records::device(view, name))?;
+    Ok(record.filter(is_managed).map(|record| record.name))
 }
 
 // No device has a name with a slash, so neither of these can open a device's credential.
@@ -67,14 +99,13 @@ fn open(secrets: &DeviceSecrets, owner: &str, name: &str, text: &str) -> Result<
 }
 
 impl RequestRouter {
-    /// Seals the secret arguments in a write to a campaign, and then calls `write`.
+    /// Seals the secret arguments in a write to a campaign or in the execution of a command, and then calls `write`.
     pub(in crate::request) fn seal_arguments(
         &self,
         mut open: OpenRequest,
         write: fn(&RequestRouter, OpenRequest),
     ) {
-        let has_secret = matches!(&open.request.body, Body::Representation(body) if body.elements().iter().any(|one| plain_secret(one).is_some()));
-        if !has_secret
+        if !has_plain_secret(&open.request)
             || !self.has_registry()
             || !open.shard.group().uses_later(LaterFeature::FleetOperations)
         {
@@ -82,11 +113,15 @@ impl RequestRouter {
         }
         let router = self.clone();
         crate::task::spawn(async move {
-            match router.seal_in(&mut open).await {
+            let sealed = match open.request.body {
+                Body::Representation(_) => router.seal_in_campaign(&mut open).await,
+                _ => router.seal_in_command(&mut open).await,
+            };
+            match sealed {
                 Ok(()) => write(&router, open),
-                // Campaigns have always worked without `keys.kek`.
+                // Campaigns and commands have always worked without `keys.kek`.
                 Err(Failure::Rejected(why)) => {
-                    tracing::warn!(why, "the secret arguments of a campaign are stored without encryption");
+                    tracing::warn!(target = %open.request.target, why, "secret arguments are stored without encryption");
                     write(&router, open);
                 }
                 Err(failure) => open.ticket.answer(failure.encode(open.responsible)),
@@ -94,7 +129,24 @@ impl RequestRouter {
         });
     }
 
-    async fn seal_in(&self, open: &mut OpenRequest) -> Result<(), Failure> {
+    async fn seal_in_command(&self, open: &mut OpenRequest) -> Result<(), Failure> {
+        let Some(device) = managed_device(open)? else { return Ok(()) };
+        let secrets = self.device_secrets(open.deadline).await?;
+        let Body::Attribute { value, .. } = &mut open.request.body else { return Ok(()) };
+        let mut arguments = Vec::new();
+        for (name, text) in command_values::pairs(Some(value)) {
+            let text = if is_plain_secret(name, text) {
+                seal(secrets, &for_device(&device), text)?
+            } else {
+                text.to_owned()
+            };
+            arguments.push((name.to_owned(), text));
+        }
+        *value = command_values::arguments(arguments);
+        Ok(())
+    }
+
+    async fn seal_in_campaign(&self, open: &mut OpenRequest) -> Result<(), Failure> {
         let secrets = self.device_secrets(open.deadline).await?;
         let request = &mut open.request;
         let stored =
