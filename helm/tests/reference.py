@@ -144,12 +144,19 @@ def settings_schema(program):
             at = at["properties"].setdefault(table, {"type": "object", "additionalProperties": False, "properties": {}})
         # The sections of a node are compared with the code, which knows no null: node/tests/settings.rs.
         at["properties"][key] = schema if program == "node" and tables else nullable(schema)
-    # Tables that may stand more than once.
-    for section, name in set(re.findall(r"\[\[(\w+)\.(\w+)\]\]", CONFIGURATION.read_text())):
-        tables = root["properties"].get(section, {}).get("properties", {})
+    for array in arrays():
+        *sections, name = array.split(".")
+        tables = root["properties"]
+        for section in sections:
+            tables = tables.get(section, {}).get("properties", {})
         if name in tables:
             tables[name] = {"type": "array", "items": tables[name]}
     return root
+
+
+def arrays():
+    """The dotted names of the tables that can be repeated."""
+    return set(re.findall(r"\[\[([\w.]+)\]\]", CONFIGURATION.read_text()))
 
 
 def nullable(schema):

@@ -5,6 +5,7 @@ And what the programs of each release know: `files/since.yaml` is made of that.
 
 import re
 import shutil
+import tomllib
 from pathlib import Path
 
 import reference
@@ -35,7 +36,15 @@ def keep():
         objects = {key: thing for key, thing in render.render(values).items() if thing["kind"] in KINDS}
         (folder / f"{name}.values.yaml").write_text(yaml.safe_dump(values))
         (folder / f"{name}.yaml").write_text(render.as_text(objects))
+    own = {name: settings(render.render(render.values_of(name) | {"image": {"tag": version()}})) for name in SETS}
+    (folder / "settings.yaml").write_text(yaml.safe_dump(own))
     (folder / "known.yaml").write_text(yaml.safe_dump(known(), width=1000))
+
+
+def settings(objects):
+    """The settings files among rendered objects, parsed, by binary."""
+    maps = {program: objects.get(f"ConfigMap/banyan-{program}") for program in ("node", "edge")}
+    return {program: tomllib.loads(found["data"][f"{program}.toml"]) for program, found in maps.items() if found}
 
 
 def known(page=reference.CONFIGURATION, chart=render.CHART):
@@ -58,10 +67,13 @@ def since_text():
     for program, names in [(program, known()[program]) for program in ("node", "edge")]:
         text += f"\n{program}:"
         first = {name: next(release for release, has in releases.items() if name in has[program]) for name in names}
-        for name, release in first.items():
-            setting = name.split("=")[0]
-            # The values of a new setting are left out with it.
-            if release != folders[0].name and (name == setting or first[setting] != release):
+        for array in reference.arrays():
+            if keys := [release for name, release in first.items() if name.startswith(f"{array}.")]:
+                first[array] = min(keys, key=list(releases).index)
+        for name, release in sorted(first.items()):
+            # The values of a new setting and the keys of a new array are omitted with it.
+            parent = name.split("=")[0] if "=" in name else name.rpartition(".")[0]
+            if release not in (folders[0].name, first.get(parent)):
                 text += f"\n  {name}: {release}"
     return text + "\n"
 

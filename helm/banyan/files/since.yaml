@@ -28,18 +28,14 @@ edge:
   coap.client_ca: 0.4.0
   coap.client_crl: 0.4.0
   coap.key: 0.4.0
-  coap.keys.entity: 0.3.0
-  coap.keys.identity: 0.3.0
+  coap.keys: 0.3.0
   coap.keys.identity_hex: 0.4.0
-  coap.keys.key: 0.3.0
-  coap.keys.key_hex: 0.3.0
   coap.linger_ms: 0.3.0
   coap.listen: 0.3.0
   coap.listen_dtls: 0.3.0
   coap.listen_tcp: 0.3.0
   coap.lwm2m_networks: 0.4.0
-  coap.plain.entity: 0.3.0
-  coap.plain.source: 0.3.0
+  coap.plain: 0.3.0
   coap.public_host: 0.3.0
   coap.resources: 0.3.0
   coap.sessions_max: 0.3.0
@@ -56,11 +52,7 @@ edge:
   devices.wake_password: 0.3.0
   devices.wake_user: 0.3.0
   egress.reach=private: 0.3.0
-  issuers.application_claim: 0.5.0
-  issuers.audience: 0.5.0
-  issuers.ca: 0.5.0
-  issuers.issuer: 0.5.0
-  issuers.keys_file: 0.5.0
+  issuers: 0.5.0
   limits.identity_watches_max: 0.4.0
   limits.streams_max: 0.3.0
   mid.links: 0.2.0
@@ -70,13 +62,10 @@ edge:
   mqtt.emqx_topics: 0.5.0
   mqtt.ignored_topics: 0.3.0
   mqtt.in_flight_max: 0.3.0
-  mqtt.keep.age_days_max: 0.4.0
+  mqtt.keep: 0.4.0
   mqtt.keep.age_seconds_max: 0.5.0
   mqtt.keep.bytes_max: 0.5.0
   mqtt.keep.import_options: 0.5.0
-  mqtt.keep.instances_max: 0.4.0
-  mqtt.keep.readings: 0.4.0
-  mqtt.keep.topics: 0.4.0
   mqtt.listen: 0.3.0
   mqtt.listen_tls: 0.3.0
   mqtt.packet_bytes_max: 0.3.0
@@ -85,15 +74,9 @@ edge:
   mqtt.queue_bytes_max: 0.5.0
   mqtt.queue_messages_max: 0.5.0
   mqtt.session_days_max: 0.5.0
-  mqtt.spaces.acl: 0.4.0
-  mqtt.spaces.acl_file: 0.4.0
-  mqtt.spaces.members: 0.4.0
-  mqtt.spaces.partition_level: 0.4.0
-  mqtt.spaces.partitions: 0.4.0
-  mqtt.spaces.root: 0.4.0
+  mqtt.spaces: 0.4.0
   mqtt.subscriptions_max: 0.3.0
-  mqtt.topics.from: 0.3.0
-  mqtt.topics.to: 0.3.0
+  mqtt.topics: 0.3.0
   onem2m.accept_unknown_cnd: 0.5.0
   onem2m.any_descendants: 0.4.0
   onem2m.enabled: 0.3.0

@@ -10,8 +10,8 @@
 {{- end -}}
 
 {{/* Removes the settings that the binary's release does not support, and returns their names. Arguments: root, program, settings.
-     The result also lists unsupported values, as `name=value`. These are not removed, because the binary would fall back to its
-     default; checks.yaml rejects them. */}}
+     The result also lists unsupported values as `name=value`, and unsupported keys in an array of tables as `name=key`. These are not
+     removed, because the binary would fall back to a default or misread the entry; checks.yaml rejects them. */}}
 {{- define "banyan.leaveOut" -}}
 {{- $release := include "banyan.programRelease" . -}}
 {{- $names := list -}}
@@ -20,19 +20,15 @@
 {{- $words := splitList "=" $name -}}
 {{- $path := first $words | splitList "." -}}
 {{- $key := last $path -}}
-{{- $table := $.settings -}}
-{{- range initial $path -}}
-{{- if kindIs "slice" (get $table .) -}}
-{{- /* An array of tables was introduced together with all its keys. */ -}}
-{{- $key = . -}}
-{{- $name = initial $path | join "." -}}
-{{- else -}}
-{{- $table = default dict (get $table .) -}}
+{{- $parent := $.settings -}}
+{{- range initial $path }}{{ $parent = default dict (get $parent .) }}{{ end -}}
+{{- if kindIs "slice" $parent -}}
+{{- range $parent -}}
+{{- if hasKey . $key }}{{ $names = append $names (printf "%s=%s" (initial $path | join ".") $key) }}{{ end -}}
 {{- end -}}
-{{- end -}}
-{{- if and (hasKey $table $key) (or (eq (len $words) 1) (eq (get $table $key | toString) (last $words))) -}}
+{{- else if and (hasKey $parent $key) (or (eq (len $words) 1) (eq (get $parent $key | toString) (last $words))) -}}
 {{- $names = append $names $name -}}
-{{- if eq (len $words) 1 }}{{ $_ := unset $table $key }}{{ end -}}
+{{- if eq (len $words) 1 }}{{ $_ := unset $parent $key }}{{ end -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}

@@ -1,0 +1,231 @@
+defaults:
+  edge:
+    admin: 0.0.0.0:9091
+    egress:
+      reach: routable
+      trusted: /etc/ssl/certs/ca-certificates.crt
+    limits:
+      bodies_bytes_max: 134217728
+    listen_tls: 0.0.0.0:8443
+    node_tls:
+      ca: /etc/banyan/tls/ca.crt
+      certificate: /etc/banyan/tls/tls.crt
+      key: /etc/banyan/tls/tls.key
+    nodes:
+    - banyan-peers.scl.svc.cluster.local:7000
+    open: false
+    public_uri: https://banyan-edge.scl.svc.cluster.local
+    tls:
+      certificate: /etc/banyan/https/tls.crt
+      key: /etc/banyan/https/tls.key
+    worker_threads: 2
+  node:
+    admin: 0.0.0.0:9090
+    data: /var/lib/banyan/node
+    founders:
+    - banyan-node-0.banyan-peers.scl.svc.cluster.local:7000
+    - banyan-node-1.banyan-peers.scl.svc.cluster.local:7000
+    - banyan-node-2.banyan-peers.scl.svc.cluster.local:7000
+    join:
+    - banyan-peers.scl.svc.cluster.local:7000
+    keys:
+      kek: /etc/banyan/kek/kek
+    listen: 0.0.0.0:7000
+    majority_wait_ms: 30000
+    replication_factor: 3
+    scl_base: /m2m
+    scl_id: nscl
+    shards: 16
+    tls:
+      ca: /etc/banyan/tls/ca.crt
+      certificate: /etc/banyan/tls/tls.crt
+      key: /etc/banyan/tls/tls.key
+everything:
+  edge:
+    admin: 0.0.0.0:9091
+    coap:
+      keys:
+      - entity: /m2m/applications/meter
+        identity: meter
+        key: sesame
+      linger_ms: 15000
+      listen: 0.0.0.0:5683
+      listen_dtls: 0.0.0.0:5684
+      plain:
+      - entity: /m2m/applications/lamp
+        source: 10.0.0.7
+      resources: /etc/banyan/config/lwm2m.csv
+    console:
+      people: /etc/banyan/console/people.toml
+      read_only: true
+    devices:
+      listen: 0.0.0.0:7547
+      listen_udp: 0.0.0.0:3478
+      mapping: /etc/banyan/config/devices.csv
+    egress:
+      reach: routable
+      trusted: /etc/banyan/roots/ca-certificates.crt
+    limits:
+      bodies_bytes_max: 134217728
+      handshakes_per_second: 0
+      source_connections_max: 0
+      source_half_open_max: 0
+    listen: 0.0.0.0:8080
+    listen_tls: 0.0.0.0:8443
+    mid:
+      certificate: /etc/banyan/mid/tls.crt
+      device_ca: /etc/banyan/mid/ca.crt
+      device_crl: /etc/banyan/mid/ca.crl
+      key: /etc/banyan/mid/tls.key
+      listen_bootstrap: 0.0.0.0:8444
+      listen_psk: 0.0.0.0:8445
+      listen_tls: 0.0.0.0:8446
+      nodes:
+      - node: 000102030405060708090a0b0c0d0e0f
+        serial: 0a
+      - node: 000102030405060708090a0b0c0d0e10
+        serial: 0b
+    mqtt:
+      listen: 0.0.0.0:1883
+      listen_tls: 0.0.0.0:8883
+      proxy_protocol: false
+      topics:
+      - from: tele/+/SENSOR
+        to: +
+    node_tls:
+      ca: /etc/banyan/tls/ca.crt
+      certificate: /etc/banyan/tls/tls.crt
+      key: /etc/banyan/tls/tls.key
+    nodes:
+    - banyan-peers.scl.svc.cluster.local:7000
+    open: false
+    plaintext_anywhere: true
+    plaintext_credentials: true
+    public_uri: https://nscl.example.com
+    tls:
+      certificate: /etc/banyan/https/tls.crt
+      key: /etc/banyan/https/tls.key
+    worker_threads: 2
+  node:
+    admin: 0.0.0.0:9090
+    authorities:
+    - nscl.example.com
+    data: /var/lib/banyan/node
+    delivery:
+      give_up_after_ms: 3600000
+    founders:
+    - banyan-node-0.banyan-peers.scl.svc.cluster.local:7000
+    - banyan-node-1.banyan-peers.scl.svc.cluster.local:7000
+    - banyan-node-2.banyan-peers.scl.svc.cluster.local:7000
+    join:
+    - banyan-peers.scl.svc.cluster.local:7000
+    keys:
+      kek: /etc/banyan/kek/kek
+    listen: 0.0.0.0:7000
+    majority_wait_ms: 30000
+    public_uri: https://nscl.example.com
+    replication_factor: 5
+    scl_base: /m2m
+    scl_id: nscl
+    shards: 16
+    step_down_timeout_ms: 8000
+    storage:
+      log_bytes_max: 8589934592
+    tls:
+      ca: /etc/banyan/tls/ca.crt
+      certificate: /etc/banyan/tls/tls.crt
+      key: /etc/banyan/tls/tls.key
+existing-secrets:
+  edge:
+    admin: 0.0.0.0:9091
+    devices:
+      listen_tls: 0.0.0.0:7547
+    egress:
+      reach: routable
+      trusted: /etc/ssl/certs/ca-certificates.crt
+    limits:
+      bodies_bytes_max: 134217728
+    listen_tls: 0.0.0.0:8443
+    node_tls:
+      ca: /etc/banyan/tls/ca.crt
+      certificate: /etc/banyan/tls/tls.crt
+      key: /etc/banyan/tls/tls.key
+    nodes:
+    - banyan-nodes.scl.svc.cluster.local:7000
+    open: false
+    public_uri: https://banyan-edge.scl.svc.cluster.local
+    tls:
+      certificate: /etc/banyan/https/tls.crt
+      client_ca: /etc/banyan/clients/ca.crt
+      client_crl: /etc/banyan/clients/ca.crl
+      key: /etc/banyan/https/tls.key
+    worker_threads: 2
+  node:
+    admin: 0.0.0.0:9090
+    data: /var/lib/banyan/node
+    founders:
+    - banyan-node-0.banyan-peers.scl.svc.cluster.local:7000
+    - banyan-node-1.banyan-peers.scl.svc.cluster.local:7000
+    - banyan-node-2.banyan-peers.scl.svc.cluster.local:7000
+    join:
+    - banyan-peers.scl.svc.cluster.local:7000
+    keys:
+      kek: /etc/banyan/kek/kek
+      kek_old:
+      - /etc/banyan/kek/kek-2025
+    listen: 0.0.0.0:7000
+    majority_wait_ms: 30000
+    replication_factor: 3
+    scl_base: /m2m
+    scl_id: nscl
+    shards: 16
+    tls:
+      ca: /etc/banyan/tls/ca.crt
+      certificate: /etc/banyan/tls/tls.crt
+      key: /etc/banyan/tls/tls.key
+production:
+  edge:
+    admin: 0.0.0.0:9091
+    egress:
+      reach: routable
+      trusted: /etc/ssl/certs/ca-certificates.crt
+    limits:
+      bodies_bytes_max: 134217728
+    listen_tls: 0.0.0.0:8443
+    mid:
+      links: own
+    node_tls:
+      ca: /etc/banyan/tls/ca.crt
+      certificate: /etc/banyan/tls/tls.crt
+      key: /etc/banyan/tls/tls.key
+    nodes:
+    - banyan-peers.scl.svc.cluster.local:7000
+    open: false
+    public_uri: https://banyan-edge.scl.svc.cluster.local
+    tls:
+      certificate: /etc/banyan/https/tls.crt
+      key: /etc/banyan/https/tls.key
+    worker_threads: 2
+  node:
+    admin: 0.0.0.0:9090
+    data: /var/lib/banyan/node
+    founders:
+    - banyan-node-0.banyan-peers.scl.svc.cluster.local:7000
+    - banyan-node-1.banyan-peers.scl.svc.cluster.local:7000
+    - banyan-node-2.banyan-peers.scl.svc.cluster.local:7000
+    join:
+    - banyan-peers.scl.svc.cluster.local:7000
+    keys:
+      kek: /etc/banyan/kek/kek
+    listen: 0.0.0.0:7000
+    majority_wait_ms: 30000
+    replication_factor: 3
+    scl_base: /m2m
+    scl_id: nscl
+    shards: 64
+    storage:
+      state_cache_bytes: 1073741824
+    tls:
+      ca: /etc/banyan/tls/ca.crt
+      certificate: /etc/banyan/tls/tls.crt
+      key: /etc/banyan/tls/tls.key
