@@ -89,7 +89,7 @@ node:
   zoneLabel: topology.kubernetes.io/zone
   # @schema {settings: node}
   # -- Additional [node.toml](../../docs/configuration.md#node) settings, with sections as maps: `{storage: {state_cache_bytes:
-  # 1073741824}}`. The chart sets `majority_wait_ms` to 30 s, or less if `node.terminationGracePeriodSeconds` is too short for
+  # 1 GiB}}`. The chart sets `majority_wait_ms` to 30 s, or less if `node.terminationGracePeriodSeconds` is too short for
   # that. A node that is stopped while another is down keeps serving for at most this long.
   config: {}
   persistence:

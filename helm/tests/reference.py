@@ -43,6 +43,8 @@ SETTINGS_OWN = {
 }
 # Renamed settings, and the old name that the chart still writes: every release accepts it, and older images know no other.
 OLD_NAMES = {"initial_members": "founders"}
+# Numbers that may have a unit, which templates/_units.tpl removes.
+UNITS = {"size": "kB|MB|GB|KiB|MiB|GiB", "duration": "ms|s|min|h|d"}
 
 
 @dataclass
@@ -144,6 +146,8 @@ def settings_schema(program):
             at = at["properties"].setdefault(table, {"type": "object", "additionalProperties": False, "properties": {}})
         # The sections of a node are compared with the code, which knows no null: node/tests/settings.rs.
         at["properties"][key] = schema if program == "node" and tables else nullable(schema)
+        if schema["type"] == "integer" and (kind := quantity(key)):
+            at["properties"][key] = {"$ref": f"#/definitions/{kind}"}
     for array in arrays():
         *sections, name = array.split(".")
         tables = root["properties"]
@@ -152,6 +156,14 @@ def settings_schema(program):
         if name in tables:
             tables[name] = {"type": "array", "items": tables[name]}
     return root
+
+
+def quantity(setting):
+    """The key in UNITS that follows from a setting's name, if any."""
+    words = setting.split("_")
+    if "bytes" in words:
+        return "size"
+    return "duration" if words[-1] in ("ms", "s", "days") else None
 
 
 def arrays():
@@ -186,7 +198,10 @@ def schema(tree, top=True):
     if top:
         # Helm gives subcharts the values of their parent under this name.
         properties["global"] = {"type": "object"}
-        return {"$schema": "http://json-schema.org/draft-07/schema#", **schema_body(properties)}
+        properties["enabled"] = {"description": "For the `condition` of a parent chart. This chart does not read it.", "type": "boolean"}
+        number = {"type": ["integer", "string", "null"], "minimum": 0}
+        definitions = {kind: number | {"pattern": rf"^[0-9]+(\.[0-9]+)? ?({units})$"} for kind, units in UNITS.items()}
+        return {"$schema": "http://json-schema.org/draft-07/schema#", **schema_body(properties), "definitions": definitions}
     return schema_body(properties)
 
 

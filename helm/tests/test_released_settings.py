@@ -16,6 +16,8 @@ def read(release, file):
 
 def example(schema, known, path=""):
     """Returns a value that has each known setting below a schema, or None if it has none."""
+    if "$ref" in schema:
+        schema = {"type": "integer"}
     if schema["type"] == "array":
         entry = example(schema["items"], known, path)
         return entry and [entry]

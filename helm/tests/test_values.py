@@ -26,7 +26,7 @@ WRONG = [
     ("node.config", {"node": {"config": {"founders": ["node-0:7000"]}}}),
     ("node.config", {"node": {"config": {"initial_members": ["node-0:7000"]}}}),
     ("node.config.raft", {"node": {"config": {"raft": {"heartbeat": 200}}}}),
-    ("node.config.raft.heartbeat_ms", {"node": {"config": {"raft": {"heartbeat_ms": "200 ms"}}}}),
+    ("node.config.raft.heartbeat_ms", {"node": {"config": {"raft": {"heartbeat_ms": "200 MiB"}}}}),
     ("node.config.keys", {"node": {"config": {"keys": {"kek": "/kek"}}}}),
     ("node.persistence.size", {"node": {"persistence": {"size": "20GB"}}}),
     ("node.persistence.size", {"node": {"persistence": {"size": 20}}}),

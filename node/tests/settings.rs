@@ -324,7 +324,12 @@ fn comments_state_the_documented_defaults() {
 /// Returns the schema of a section, as `helm/check --bless` writes it.
 fn section_schema(keys: &[SectionKey]) -> String {
     let property = |key: &SectionKey| {
+        let words: Vec<&str> = key.name.split('_').collect();
         let value = match key.value_type {
+            ValueType::Integer if words.contains(&"bytes") => "\"$ref\": \"#/definitions/size\"",
+            ValueType::Integer if matches!(words[..], [.., "ms" | "s" | "days"]) => {
+                "\"$ref\": \"#/definitions/duration\""
+            }
             ValueType::Integer => "\"type\": \"integer\",\n      \"minimum\": 0",
             ValueType::Boolean => "\"type\": \"boolean\"",
         };

@@ -82,7 +82,7 @@
 {{- if $edge.console.secret -}}
 {{- $_ := set $settings "console" (dict "people" "/etc/banyan/console/people.toml" "read_only" $edge.console.readOnly) -}}
 {{- end -}}
-{{- mergeOverwrite $settings (deepCopy $edge.config) | toJson -}}
+{{- mergeOverwrite $settings (include "banyan.config" $edge.config | fromJson) | toJson -}}
 {{- end -}}
 
 {{/* edge.toml. */}}

@@ -131,7 +131,7 @@ spec:
 {{- $policy := default "Local" .service.spec.externalTrafficPolicy -}}
 {{- if and (ne .service.type "ClusterIP") (eq $policy "Local") }}{{ $isFound = true }}{{ end -}}
 {{- end -}}
-{{- $drain := div (default 10000 $edge.config.drain_timeout_ms) 1000 -}}
+{{- $drain := div (default 10000 (include "banyan.config" $edge.config | fromJson).drain_timeout_ms) 1000 -}}
 {{- $minReady := ternary 30 0 $isFound -}}
 {{- if not (kindIs "invalid" $edge.minReadySeconds) }}{{ $minReady = $edge.minReadySeconds }}{{ end -}}
 {{- $preStop := ternary 30 5 $isFound -}}

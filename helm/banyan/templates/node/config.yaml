@@ -56,7 +56,7 @@
 {{- with (include "banyan.nodeSeconds" . | fromJson).wait -}}
 {{- $_ := set $settings "majority_wait_ms" (mul . 1000) -}}
 {{- end -}}
-{{- mergeOverwrite $settings (deepCopy .Values.node.config) | toJson -}}
+{{- mergeOverwrite $settings (include "banyan.config" .Values.node.config | fromJson) | toJson -}}
 {{- end -}}
 
 {{/* node.toml. */}}
@@ -71,10 +71,11 @@
      explicit values take precedence. */}}
 {{- define "banyan.nodeSeconds" -}}
 {{- $node := .Values.node -}}
-{{- $needed := add (div (default 4000 $node.config.step_down_timeout_ms) 1000) 20 -}}
+{{- $config := include "banyan.config" $node.config | fromJson -}}
+{{- $needed := add (div (default 4000 $config.step_down_timeout_ms) 1000) 20 -}}
 {{- $wait := max 0 (min 30 (sub $node.terminationGracePeriodSeconds $needed)) -}}
-{{- if hasKey $node.config "majority_wait_ms" -}}
-{{- $wait = div (default 0 $node.config.majority_wait_ms) 1000 -}}
+{{- if hasKey $config "majority_wait_ms" -}}
+{{- $wait = div (default 0 $config.majority_wait_ms) 1000 -}}
 {{- end -}}
 {{- dict "needed" (add $needed $wait) "wait" $wait | toJson -}}
 {{- end -}}
