@@ -31,7 +31,7 @@ pub use rules::{
     aggregation, announce, apoc, channel, conditions, deferred, dependent, execute, filter, forwarded, group,
     holds, index, links, onem2m, outbox, partial, repetition, represent, route, saf,
 };
-use rules::{binding, space, uplink};
+use rules::{binding, device_link, space, uplink};
 
 mod decide;
 pub use decide::{access, admit, command, validate};

@@ -9,6 +9,7 @@ pub mod channel;
 pub mod conditions;
 pub mod deferred;
 pub mod dependent;
+pub(crate) mod device_link;
 pub mod execute;
 pub mod filter;
 pub mod forwarded;

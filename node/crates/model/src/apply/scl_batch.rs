@@ -4,7 +4,7 @@
 
 use super::{Transaction, announcement, collection, create, dependent};
 use crate::{
-    Entity, Path, Refusal, Representation, ResourceType, TreeView, Value, deletion, key::Key, links,
+    Entity, Path, Refusal, Representation, ResourceType, TreeView, Value, deletion, device_link, key::Key,
     onem2m::extra, primitive::NotifyMedia, record::Record,
 };
 
@@ -39,7 +39,7 @@ impl SclBatch {
         }
         let mut attributes = self.template.clone();
         attributes.patch(own);
-        attributes.set("link", Value::Text(links::of_device(path.name().unwrap_or_default())));
+        attributes.set("link", Value::Text(device_link::of_device(path.name().unwrap_or_default())));
         let creator = Entity(writer.scl.base.clone());
         let scl = create::prepare(writer, &creator, path, attributes, NotifyMedia::default());
         writer.put_device_scl(scl.clone());

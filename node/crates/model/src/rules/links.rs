@@ -9,20 +9,14 @@
 
 use crate::{
     Path, TreeView,
-    announce::scl_path,
+    device_link::named_scl,
     entity::normal,
     key::{Key, Range},
     record::Record,
     route::{self, prefixes},
     value::NamedReference,
 };
-use data_encoding::BASE32_DNSSEC;
 use std::ops::ControlFlow;
-
-/// The domain of the hosts that encode the name of an scl.
-const DEVICE_DOMAIN: &str = "banyan-scl.invalid";
-/// Maximum length of a label in a host name.
-const LABEL_BYTES_MAX: usize = 63;
 
 /// Returns the path that holds the entries for a link and all overlapping links. No resource can have this name, unless the link
 /// is that of an imported device.
@@ -32,24 +26,6 @@ pub fn place(link: &str) -> Path {
         let origin = prefixes(&link).last().unwrap_or_default();
         Path::from_segments(vec!["scls".to_owned(), format!("/{origin}")])
     })
-}
-
-/// Returns the link whose host encodes the name of an scl.
-pub(crate) fn of_device(name: &str) -> String {
-    // Host names ignore case, and the names of scls do not.
-    let mut labels = BASE32_DNSSEC.encode(name.as_bytes());
-    for at in (LABEL_BYTES_MAX..labels.len()).step_by(LABEL_BYTES_MAX).rev() {
-        labels.insert(at, '.');
-    }
-    format!("http://{labels}.{DEVICE_DOMAIN}/m2m")
-}
-
-/// Returns the scl that the host of a URI in its normal form encodes. It may not exist, or may have another link.
-pub(crate) fn named_scl(uri: &str) -> Option<Path> {
-    let host = prefixes(uri).last()?.strip_prefix("http://")?;
-    let labels = host.strip_suffix(DEVICE_DOMAIN)?.strip_suffix('.')?;
-    let name = String::from_utf8(BASE32_DNSSEC.decode(labels.replace('.', "").as_bytes()).ok()?).ok()?;
-    crate::path::is_sound(&name).then(|| scl_path(&name))
 }
 
 /// Returns the entries whose link is equal to, above or below this URI, at most `max`, each with the id of the SCL.
@@ -96,7 +72,7 @@ fn implied_entry<V: TreeView>(view: &V, uri: &str) -> Result<Option<NamedReferen
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{memory::Memory, view::Change};
+    use crate::{device_link::of_device, memory::Memory, view::Change};
 
     #[test]
     fn the_link_of_a_device_is_a_valid_host_and_is_stored_with_its_scl() {

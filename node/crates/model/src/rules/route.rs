@@ -14,10 +14,9 @@ pub use crate::renamed::route::*;
 use crate::{
     Path, Representation, ResourceType, Timestamp, TreeView, Uri, Value,
     announce::scl_path,
-    channel,
+    channel, device_link,
     entity::normal,
     key::{Key, Range, Term},
-    links,
     tree::Tree,
     value::NamedReference,
 };
@@ -268,7 +267,7 @@ fn scls<V: TreeView>(tree: &Tree<'_, V>, term: Term<'_>, max: usize) -> Result<V
 /// Returns the scl that has a term and whose name the term's host encodes. An import writes no entry for such a term.
 fn named_by<V: TreeView>(tree: &Tree<'_, V>, term: Term<'_>) -> Result<Option<Path>, V::Error> {
     let (Term::Link(uri) | Term::Within(uri)) = term else { return Ok(None) };
-    let Some(path) = links::named_scl(uri) else { return Ok(None) };
+    let Some(path) = device_link::named_scl(uri) else { return Ok(None) };
     let Some(scl) = tree.resource(&path)? else { return Ok(None) };
     let mut has_term = false;
     index(&scl.representation, |own| has_term |= own == term);

@@ -4,6 +4,7 @@ use crate::{
     apply::{Journal, apply},
     fixture::{path, scl},
     key::Term,
+    links,
     memory::Memory,
     primitive::Conditions,
     record::Resource,
@@ -26,7 +27,7 @@ fn attributes(of: ResourceType, texts: &[(&'static str, &str)]) -> Representatio
 }
 
 fn own(name: &str) -> Representation {
-    attributes(ResourceType::Scl, &[("sclId", name), ("link", &links::of_device(name))])
+    attributes(ResourceType::Scl, &[("sclId", name), ("link", &device_link::of_device(name))])
 }
 
 fn template(texts: &[(&'static str, &str)]) -> Representation {
@@ -56,7 +57,7 @@ fn by_requests(template: &Representation) -> Memory {
         run(
             &mut memory,
             CREATED,
-            Operation::EnterLink { link: links::of_device(name), scl: name.to_owned() },
+            Operation::EnterLink { link: device_link::of_device(name), scl: name.to_owned() },
         );
         run(&mut memory, CREATED, create(&format!("scls/{name}"), scl).naming_members());
     }
@@ -113,13 +114,13 @@ fn assert_same_tree(batched: &Memory, ordinary: &Memory) {
 }
 
 fn origin(name: &str) -> String {
-    links::of_device(name).trim_end_matches("/m2m").to_owned()
+    device_link::of_device(name).trim_end_matches("/m2m").to_owned()
 }
 
 /// Returns true for the entries that a batch omits.
 fn is_for_link(key: &Key) -> bool {
     NAMES.iter().any(|name| {
-        let (at, link) = (path(&format!("scls/{name}")), links::of_device(name));
+        let (at, link) = (path(&format!("scls/{name}")), device_link::of_device(name));
         let terms = [Term::Link(&link), Term::Within(&origin(name))].map(|term| Key::index(term, &at));
         terms.contains(key) || *key == Key::link(&at, &link, name)
     })
@@ -144,7 +145,7 @@ fn assert_same_routes(batched: &Memory, ordinary: &Memory) {
 fn an_imported_scl_is_found_by_its_link_without_any_entry() {
     let batched = in_batch(&template(&[]), true);
     assert!(!batched.records.keys().any(is_for_link));
-    let expected = [NamedReference { id: "b".to_owned(), uri: links::of_device("b") }];
+    let expected = [NamedReference { id: "b".to_owned(), uri: device_link::of_device("b") }];
     for memory in [&batched, &by_requests(&template(&[]))] {
         let scl = scl();
         assert_eq!(route::overlapping(&Tree::new(memory, &scl), &origin("b"), 9).unwrap(), expected);
