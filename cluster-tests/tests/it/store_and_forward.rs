@@ -56,11 +56,11 @@ fn commands_for_a_frozen_scl_arrive_once_and_in_order_when_it_resumes() {
         }
         // A request without a correlationID is held open, and is sent after the earlier ones.
         let pending = tokio::spawn({
-            let mut sender = a.device("/m2m/applications/cmd");
+            let mut sender = a.device("/m2m/applications/cmd").with_timeout(2 * ARRIVED);
             async move {
                 let instance = body::content_instance(None, "held");
                 let headers =
-                    [("content-type", "application/xml"), ("X-etsi-rcat", "3"), ("X-etsi-trpdt", "PT1M")];
+                    [("content-type", "application/xml"), ("X-etsi-rcat", "3"), ("X-etsi-trpdt", "PT2M")];
                 sender.request("POST", target, &headers, instance.as_bytes()).await
             }
         });
