@@ -241,8 +241,11 @@ edge:
     enabled: true
     # -- Secret with `tls.crt` and `tls.key` for the names in `scl.hosts`; empty: created according to `tls.source`.
     secret: ""
-    # -- cert-manager issuer for the HTTPS certificate, `{name: ..., kind: ClusterIssuer}`; empty: `tls.issuer`.
+    # -- For `tls.source=certManager`: the issuer of this certificate, `{name: ..., kind: ClusterIssuer}`; empty: `tls.issuer`.
     issuer: {}
+    # @schema {enum: [ECDSA, RSA]}
+    # -- For `tls.source=certManager`: the key of this certificate, P-256 or RSA with 2,048 bits. Tasmota needs RSA.
+    keyAlgorithm: ECDSA
     # -- Secret with `ca.crt`. If set, clients must present a certificate from one of these CAs.
     clientCaSecret: ""
     # -- Whether `edge.https.clientCaSecret` also contains revocation lists, as `ca.crl`.
@@ -272,11 +275,21 @@ edge:
       # @schema {free: service}
       # -- Additional Service spec fields, as in `edge.service.spec`.
       spec: {}
+      # @schema {propertyNames: {enum: [mid-psk, mid-bootstrap, mid-certificate]}, additionalProperties: {type: integer, minimum: 1, maximum: 65535}}
+      # -- Fixed node ports by port name (`mid-psk`, `mid-bootstrap`, `mid-certificate`); Kubernetes chooses the others.
+      nodePorts: {}
   # Managed devices have their own listener and Service.
   devices:
     # -- Manages [TR-069 and OMA DM devices](../../docs/device-management.md) on port 7547. Authorize a device with `banyan ctl
     # device add`, or with `[[credentials]]` in the Secret `credentials.secret`; edges load new entries within minutes.
     enabled: false
+    # @schema {pattern: "^[-.a-zA-Z0-9]*$"}
+    # -- Host name of this Service, which the chart adds to the server certificate.
+    host: ""
+    # -- Secret whose key `token` is the bearer token for the webhooks (`devices.hook_token`).
+    hookTokenSecret: ""
+    # -- Secret whose key `password` is the password for connection requests (`devices.wake_password`).
+    wakePasswordSecret: ""
     # -- Uses plain HTTP, for devices without TLS. Otherwise the listener uses the certificate and `clientCaSecret` of
     # `edge.https`.
     plaintext: false
@@ -300,10 +313,19 @@ edge:
       # -- Additional Service spec fields, as in `edge.service.spec`. All requests in a device session must reach the same edge,
       # so keep `sessionAffinity`, except on AWS, which rejects it (use `values-aws.yaml`).
       spec: {sessionAffinity: ClientIP}
+      # @schema {propertyNames: {enum: [devices, stun]}, additionalProperties: {type: integer, minimum: 1, maximum: 65535}}
+      # -- Service ports that differ from the edge's, by port name (`devices`, `stun`): `{devices: 443}`.
+      ports: {}
+      # @schema {propertyNames: {enum: [devices, stun]}, additionalProperties: {type: integer, minimum: 1, maximum: 65535}}
+      # -- Fixed node ports by port name (`devices`, `stun`); Kubernetes chooses the others.
+      nodePorts: {}
   # MQTT has its own listeners and Service.
   mqtt:
     # -- Accepts [MQTT](../../docs/mqtt.md) over TLS on port 8883, with the certificate and `clientCaSecret` of `edge.https`.
     enabled: false
+    # @schema {pattern: "^[-.a-zA-Z0-9]*$"}
+    # -- Host name of this Service, which the chart adds to the server certificate.
+    host: ""
     # -- Also accepts plaintext MQTT on port 1883, where passwords and tokens are sent unencrypted.
     plaintext: false
     # -- Adds the cluster-internal Service `...-mqtt-ingress` with the plaintext port `mqtt`, to which an Ingress can route MQTT over WebSocket.
@@ -321,10 +343,19 @@ edge:
       # @schema {free: service}
       # -- Additional Service spec fields, as in `edge.service.spec`.
       spec: {}
+      # @schema {propertyNames: {enum: [mqtts, mqtt]}, additionalProperties: {type: integer, minimum: 1, maximum: 65535}}
+      # -- Service ports that differ from the edge's, by port name (`mqtts`, `mqtt`): `{mqtts: 443}`.
+      ports: {}
+      # @schema {propertyNames: {enum: [mqtts, mqtt]}, additionalProperties: {type: integer, minimum: 1, maximum: 65535}}
+      # -- Fixed node ports by port name (`mqtts`, `mqtt`); Kubernetes chooses the others.
+      nodePorts: {}
   # CoAP has its own listeners and Service, for UDP only.
   coap:
     # -- Accepts [CoAP and LwM2M](../../docs/coap.md) over DTLS on port 5684.
     enabled: false
+    # @schema {pattern: "^[-.a-zA-Z0-9]*$"}
+    # -- Host name or IPv4 address of this Service, which LwM2M bootstrap writes to devices; empty: the host of `scl.publicUri`.
+    host: ""
     # -- Also accepts plaintext CoAP on port 5683, where passwords and tokens are sent unencrypted.
     plaintext: false
     # -- CSV file with additional [LwM2M resources](../../docs/coap.md#values): `--set-file edge.coap.resources=FILE`.
@@ -339,6 +370,9 @@ edge:
       # -- Additional Service spec fields, as in `edge.service.spec`. A DTLS session exists on only one edge, so keep
       # `sessionAffinity`, except on AWS, which rejects it (use `values-aws.yaml`).
       spec: {sessionAffinity: ClientIP}
+      # @schema {propertyNames: {enum: [coap-dtls, coap-udp]}, additionalProperties: {type: integer, minimum: 1, maximum: 65535}}
+      # -- Fixed node ports by port name (`coap-dtls`, `coap-udp`); Kubernetes chooses the others.
+      nodePorts: {}
   service:
     # @schema {enum: [ClusterIP, NodePort, LoadBalancer]}
     # -- Type of the Service for devices and applications.
@@ -356,6 +390,9 @@ edge:
     # reachable Service, `externalTrafficPolicy` defaults to `Local`, so that edges see the client addresses that
     # `limits.source_*` needs.
     spec: {}
+    # @schema {propertyNames: {enum: [https, http]}, additionalProperties: {type: integer, minimum: 1, maximum: 65535}}
+    # -- Fixed node ports by port name (`https`, `http`); Kubernetes chooses the others.
+    nodePorts: {}
   # @schema {items: {type: object, required: [name, port], properties: {name: {type: string}, port: {type: integer}, protocol: {enum: [TCP, UDP]}, nodePort: {type: integer}}, additionalProperties: false}}
   # -- Additional ports for the pods and the Service, `[{name: coap-tcp, port: 5683, protocol: TCP}]`.
   extraPorts: []
@@ -370,6 +407,8 @@ edge:
     # @schema {items: {type: object}}
     # -- Ingress TLS configuration, `[{hosts: [...], secretName: ...}]`.
     tls: []
+    # -- Routes the path `/mqtt` to MQTT over WebSocket. Requires `edge.mqtt.ingress` and `edge.http.enabled`.
+    mqtt: false
   httpRoute:
     # -- Creates an HTTPRoute (Gateway API) for `scl.hosts`, with the same backend port as the Ingress.
     enabled: false
@@ -378,11 +417,15 @@ edge:
     parentRefs: []
     # -- HTTPRoute annotations.
     annotations: {}
+    # -- Routes the path `/mqtt` to MQTT over WebSocket. Requires `edge.mqtt.ingress`.
+    mqtt: false
   console:
     # -- Secret with `people.toml`, which lists the [console](../../docs/console.md) users; empty: the console is disabled.
     secret: ""
     # -- Makes all console users read-only.
     readOnly: false
+    # -- Adds the cluster-internal Service `...-console`, for a [single sign-on proxy](../../docs/console.md#single-sign-on).
+    service: false
   # -- ConfigMap with `ca-certificates.crt`, the root certificates for `https` notification contacts; empty: the image's root
   # certificates.
   trustedRoots: ""
@@ -599,12 +642,22 @@ export:
   tokenSecret: ""
   # -- Secret whose key `ca.crt` has the CA of the edges; empty: the system's trusted certificates.
   caSecret: ""
+  # -- Like `objectStore.secret`, with keys that can write only to `export.place`; empty: `objectStore.secret`, unless the exporter has
+  # its own service account.
+  objectStoreSecret: ""
+  serviceAccount:
+    # -- Creates a service account for the exporter. Otherwise it has the nodes' account, with their access to the backups.
+    create: false
+    # -- Service account name; empty: derived from the release name.
+    name: ""
+    # -- Service account annotations, for example for an identity with access to `export.place`.
+    annotations: {}
 
 # == Metrics
 
 metrics:
   # @schema {enum: [none, PodMonitor, ServiceMonitor]}
-  # -- Kind of object that configures the Prometheus operator to scrape nodes and edges.
+  # -- Kind of object that configures the Prometheus operator to scrape nodes, edges and the exporter.
   monitor: none
   # -- Scrape interval.
   interval: 30s
@@ -632,6 +685,9 @@ networkPolicy:
   # @schema {items: {type: object}}
   # -- Sources that may scrape metrics, as a NetworkPolicy `from` list; empty: every pod.
   metricsFrom: []
+  # @schema {items: {type: object}}
+  # -- Sources that may reach the console in addition to `networkPolicy.metricsFrom`, with which it shares its port.
+  consoleFrom: []
   # @schema {items: {type: object}}
   # -- Sources that may connect to the edges' public ports in addition to this release's pods, as a NetworkPolicy `from` list;
   # empty: all.

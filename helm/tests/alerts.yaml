@@ -259,6 +259,20 @@ BanyanGatewayClockSkew:
   after: 12m
   bad: {banyan_gateway_clock_skew_seconds: -7200x15}
   good: {banyan_gateway_clock_skew_seconds: 1x15}
+BanyanExportStalled:
+  after: 30m
+  bad: {banyan_export_failures_total: 0+2x40, banyan_export_position_timestamp_seconds: 7x40}
+  # Some attempts fail, but windows are exported. An exporter with a long window is idle, and another one was replaced.
+  good:
+    banyan_export_failures_total: 0+1x40
+    banyan_export_position_timestamp_seconds: 0+60x40
+    'banyan_export_failures_total{instance="idle"}': 3x40
+    'banyan_export_position_timestamp_seconds{instance="idle"}': 7x40
+    'banyan_export_position_timestamp_seconds{instance="replaced"}': 7 stale
+BanyanExportGaps:
+  after: 5m
+  bad: {banyan_export_gaps_total: 0 0 2x9}
+  good: {banyan_export_gaps_total: 2x9}
 BanyanCertificateUnusable:
   after: 2m
   bad: {'banyan_certificate_usable{settings="tls"}': 0x9}

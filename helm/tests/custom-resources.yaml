@@ -46,6 +46,13 @@ gateway.networking.k8s.io/v1/HTTPRoute:
         type: object
         additionalProperties: false
         properties:
+          matches:
+            type: array
+            items:
+              type: object
+              additionalProperties: false
+              properties:
+                path: {type: object, additionalProperties: false, properties: {type: {enum: [Exact, PathPrefix]}, value: {type: string}}}
           backendRefs:
             type: array
             items:

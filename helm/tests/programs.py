@@ -1,4 +1,4 @@
-"""Runs a node, an edge and a gateway on the loopback, and reads what they tell Prometheus."""
+"""Runs a node, an edge, a gateway and an exporter on the loopback, and reads what they tell Prometheus."""
 
 import os
 import socket
@@ -54,11 +54,11 @@ edges = ["127.0.0.1:{nobody}"]
 plaintext = true
 """
 
-PORTS = ["node", "node_admin", "http", "https", "edge_admin", "mid", "dia", "gateway_admin", "nobody"]
+PORTS = ["node", "node_admin", "http", "https", "edge_admin", "mid", "dia", "gateway_admin", "export", "nobody"]
 
 
 def scraped(etc, folder):
-    """The pages of all three, once a request was answered and everything that repeats itself has begun."""
+    """The pages of all four, once a request was answered and everything that repeats itself has begun."""
     if "PROGRAMS" not in os.environ:
         pytest.skip("PROGRAMS does not name the folder of banyan and banyan-edge")
     ports = free_ports()
@@ -70,7 +70,10 @@ def scraped(etc, folder):
         until(lambda: ask(ports["edge_admin"], "/readyz")[0] == 200)
         assert (answer := ask(ports["http"], "/m2m/applications"))[0] == 402, answer
         pages = [("node_admin", "banyan_clock_offset_seconds{"), ("edge_admin", "banyan_edge_mid_closures_total"), ("gateway_admin", "banyan_ready 1")]
-        return [until(lambda: page(ports[admin], sign)) for admin, sign in pages]
+        texts = [until(lambda: page(ports[admin], sign)) for admin, sign in pages]
+        export = ["banyan", "export", "#", f"--to={folder}/lake", "--every=1h", f"--edge=http://127.0.0.1:{ports['dia']}"]
+        running.enter_context(run([*export, f"--metrics=127.0.0.1:{ports['export']}"], folder / "export.log"))
+        return [*texts, until(lambda: page(ports["export"], "banyan_export_rows_total"))]
 
 
 def free_ports():

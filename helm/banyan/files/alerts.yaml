@@ -358,6 +358,29 @@ groups:
         annotations:
           summary: A gateway's clock is wrong, so its readings get wrong times.
           runbook: docs/runbooks.md#banyangatewayclockskew
+  - name: banyan-export
+    rules:
+      - alert: BanyanExportStalled
+        # The position advances only once per window, so its age alone says little. The second part finds an exporter that is gone.
+        expr: |
+          group by (namespace) (
+            increase(banyan_export_failures_total[10m]) > 0 and changes(banyan_export_position_timestamp_seconds[10m]) == 0
+          )
+            or (
+              group by (namespace) (last_over_time(banyan_export_position_timestamp_seconds[3d]))
+                unless group by (namespace) (banyan_export_position_timestamp_seconds)
+            )
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The export makes no progress. Readings that are evicted in the meantime are not exported.
+          runbook: docs/runbooks.md#banyanexportstalled
+      - alert: BanyanExportGaps
+        expr: sum by (namespace) (increase(banyan_export_gaps_total[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: Containers may have lost readings before they were exported.
+          runbook: docs/runbooks.md#banyanexportgaps
   - name: banyan-programs
     rules:
       - alert: BanyanCertificateUnusable

@@ -114,10 +114,19 @@ https://{{ first .Values.scl.hosts }}
 {{- default (printf "%s-credentials" (include "banyan.name" .)) .Values.credentials.secret -}}
 {{- end -}}
 
+{{/* The public host names at which clients check the edge certificate. */}}
+{{- define "banyan.publicNames" -}}
+{{- $names := .Values.scl.hosts -}}
+{{- range list "devices" "mqtt" -}}
+{{- if dig . "enabled" false $.Values.edge }}{{ $names = append $names (dig . "host" "" $.Values.edge) }}{{ end -}}
+{{- end -}}
+{{- compact $names | uniq | toJson -}}
+{{- end -}}
+
 {{/* The DNS names in the edge certificate: the public host names and the Service names. */}}
 {{- define "banyan.httpsNames" -}}
 {{- $service := printf "%s-edge" (include "banyan.name" .) -}}
 {{- $namespaced := printf "%s.%s" $service (include "banyan.namespace" .) -}}
 {{- $own := list $service $namespaced (printf "%s.svc" $namespaced) (printf "%s.svc.%s" $namespaced .Values.clusterDomain) -}}
-{{- concat .Values.scl.hosts $own | uniq | toJson -}}
+{{- concat (include "banyan.publicNames" . | fromJsonArray) $own | uniq | toJson -}}
 {{- end -}}

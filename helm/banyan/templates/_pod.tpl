@@ -112,11 +112,16 @@ topologySpreadConstraints:
 
 {{/* Environment variables that configure the object store for backups. */}}
 {{- define "banyan.storeEnv" -}}
-{{- with .Values.objectStore.region }}
+{{- include "banyan.storeEnvWith" (dict "root" . "secret" .Values.objectStore.secret) -}}
+{{- end -}}
+
+{{/* The same variables with other access keys. Arguments: root, secret. */}}
+{{- define "banyan.storeEnvWith" -}}
+{{- with .root.Values.objectStore.region }}
 - name: AWS_REGION
   value: {{ . | quote }}
 {{- end }}
-{{- with .Values.objectStore.endpoint }}
+{{- with .root.Values.objectStore.endpoint }}
 - name: AWS_ENDPOINT_URL
   value: {{ . | quote }}
 {{- if hasPrefix "http://" . }}
@@ -124,11 +129,11 @@ topologySpreadConstraints:
   value: "true"
 {{- end }}
 {{- end }}
-{{- with .Values.objectStore.secret }}
+{{- with .secret }}
 {{- range list "AWS_ACCESS_KEY_ID" "AWS_SECRET_ACCESS_KEY" }}
 - name: {{ . }}
   valueFrom:
-    secretKeyRef: {name: {{ $.Values.objectStore.secret }}, key: {{ . }}}
+    secretKeyRef: {name: {{ $.secret }}, key: {{ . }}}
 {{- end }}
 {{- end }}
 {{- end -}}

@@ -23,7 +23,8 @@ spec:
     labels:
       {{- include "banyan.selector" (dict "root" . "component" "ca") | nindent 6 }}
   duration: 87600h
-  privateKey: {algorithm: ECDSA, size: 256}
+  {{- /* With a new key, renewed certificates and older ones would not trust each other. */}}
+  privateKey: {algorithm: ECDSA, size: 256, rotationPolicy: Never}
   issuerRef: {name: {{ $name }}-self-signed, kind: Issuer}
 ---
 apiVersion: cert-manager.io/v1
@@ -41,8 +42,8 @@ spec:
 {{- if and $edge.enabled $edge.https.enabled (not $edge.https.secret) }}
 {{- $names := include "banyan.httpsNames" . | fromJsonArray }}
 {{- /* A public CA does not sign cluster-internal names. */}}
-{{- if $edge.https.issuer }}{{ $names = .Values.scl.hosts }}{{ end }}
-{{- $_ := set $certificates "https" (dict "names" $names "issuer" (default $issuer $edge.https.issuer)) }}
+{{- if $edge.https.issuer }}{{ $names = include "banyan.publicNames" . | fromJsonArray }}{{ end }}
+{{- $_ := set $certificates "https" (dict "names" $names "issuer" (default $issuer $edge.https.issuer) "algorithm" $edge.https.keyAlgorithm) }}
 {{- end }}
 {{- range $suffix, $certificate := $certificates }}
 ---
@@ -57,7 +58,8 @@ spec:
     labels:
       {{- include "banyan.selector" (dict "root" $ "component" "ca") | nindent 6 }}
   duration: {{ $.Values.tls.duration }}
-  privateKey: {algorithm: ECDSA, size: 256, rotationPolicy: Always}
+  {{- $algorithm := default "ECDSA" $certificate.algorithm }}
+  privateKey: {algorithm: {{ $algorithm }}, size: {{ ternary 2048 256 (eq $algorithm "RSA") }}, rotationPolicy: Always}
   usages: [digital signature, server auth, client auth]
   dnsNames:
     {{- toYaml $certificate.names | nindent 4 }}

@@ -36,6 +36,14 @@
 {{- if and $edge.https.issuer (not .Values.scl.hosts) -}}
 {{- $wrong = append $wrong "scl.hosts: required for the certificate from edge.https.issuer" -}}
 {{- end -}}
+{{- if and (ne $source "certManager") $edge.https.enabled (not $edge.https.secret) -}}
+{{- if $edge.https.issuer -}}
+{{- $wrong = append $wrong "edge.https.issuer: requires tls.source=certManager; or create the certificate yourself, and set edge.https.secret" -}}
+{{- end -}}
+{{- if eq (toString $edge.https.keyAlgorithm) "RSA" -}}
+{{- $wrong = append $wrong "edge.https.keyAlgorithm: RSA requires tls.source=certManager; or create the certificate yourself, and set edge.https.secret" -}}
+{{- end -}}
+{{- end -}}
 {{- if and $edge.https.clientCrl (not $edge.https.clientCaSecret) -}}
 {{- $wrong = append $wrong "edge.https.clientCaSecret: required by edge.https.clientCrl" -}}
 {{- end -}}
@@ -64,8 +72,21 @@
 {{- if and (or $edge.ingress.enabled $edge.httpRoute.enabled) (not .Values.scl.hosts) -}}
 {{- $wrong = append $wrong "scl.hosts: required by edge.ingress and edge.httpRoute" -}}
 {{- end -}}
-{{- if and $edge.console.readOnly (not $edge.console.secret) -}}
-{{- $wrong = append $wrong "edge.console.secret: required by edge.console.readOnly" -}}
+{{- range list "readOnly" "service" -}}
+{{- if and (get $edge.console .) (not $edge.console.secret) -}}
+{{- $wrong = append $wrong (printf "edge.console.secret: required by edge.console.%s" .) -}}
+{{- end -}}
+{{- end -}}
+{{- range list "ingress" "httpRoute" -}}
+{{- if and (dig . "mqtt" false $edge) (not (and (dig "mqtt" "enabled" false $edge) (dig "mqtt" "ingress" false $edge) $edge.http.enabled)) -}}
+{{- $wrong = append $wrong (printf "edge.%s.mqtt: requires edge.mqtt.enabled, edge.mqtt.ingress and edge.http.enabled" .) -}}
+{{- end -}}
+{{- end -}}
+{{- range include "banyan.edgeServices" . | fromJsonArray -}}
+{{- if and .service.nodePorts (eq .service.type "ClusterIP") -}}
+{{- $path := ternary "edge" (printf "edge.%s" (trimSuffix "-udp" .name)) (eq .name "edge") -}}
+{{- $wrong = append $wrong (printf "%s.service.nodePorts: requires the type NodePort or LoadBalancer" $path) -}}
+{{- end -}}
 {{- end -}}
 {{- if and $edge.httpRoute.enabled (not $edge.http.enabled) -}}
 {{- $wrong = append $wrong "edge.http.enabled: required by edge.httpRoute" -}}

@@ -1,6 +1,8 @@
 {{- with .Values.export }}
 {{- if .enabled }}
 {{- $jobs := $.Values.jobs }}
+{{- $account := include "banyan.exportServiceAccount" $ }}
+{{- $keys := default (ternary $.Values.objectStore.secret "" (empty $account)) .objectStoreSecret }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -16,7 +18,7 @@ spec:
     metadata:
       {{- include "banyan.podMetadata" (dict "root" $ "component" "export" "values" $jobs) | nindent 6 }}
     spec:
-      serviceAccountName: {{ include "banyan.nodeServiceAccount" $ }}
+      serviceAccountName: {{ default (include "banyan.nodeServiceAccount" $) $account }}
       {{- include "banyan.podSpec" (dict "root" $ "values" $jobs) | nindent 6 }}
       containers:
         - name: export
@@ -29,7 +31,7 @@ spec:
             - {{ printf "--to=%s" (required "export.enabled requires export.place" .place) | quote }}
             - {{ printf "--every=%s" .every | quote }}
             - {{ printf "--edge=%s" (required "export.enabled requires export.edge" .edge) | quote }}
-            - --metrics=0.0.0.0:9464
+            - {{ printf "--metrics=%s:9464" $.Values.listenAddress | quote }}
             {{- if .tokenSecret }}
             - --token-file=/etc/banyan/token/token
             {{- end }}
@@ -39,7 +41,7 @@ spec:
           env:
             - name: RUST_LOG
               value: {{ $.Values.log.filter | quote }}
-            {{- with include "banyan.storeEnv" $ | trim }}
+            {{- with include "banyan.storeEnvWith" (dict "root" $ "secret" $keys) | trim }}
             {{- . | nindent 12 }}
             {{- end }}
             {{- with $jobs.extraEnv }}

@@ -1,6 +1,13 @@
 {{- with .Values.networkPolicy }}
 {{- if .enabled }}
 {{- $mine := dict "podSelector" (dict "matchLabels" (include "banyan.release" $ | fromYaml)) }}
+{{- $peers := $mine }}
+{{- $hasExporter := dig "export" "enabled" false $.Values.AsMap }}
+{{- if $hasExporter }}
+{{- /* The exporter is an ordinary client of the edges. */}}
+{{- $peers = deepCopy $mine }}
+{{- $_ := set $peers.podSelector "matchExpressions" (list (dict "key" "app.kubernetes.io/component" "operator" "NotIn" "values" (list "export"))) }}
+{{- end }}
 {{- if $.Values.node.enabled }}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -13,7 +20,7 @@ spec:
   policyTypes: [Ingress, Egress]
   ingress:
     - ports: [{port: 7000}]
-      from: {{ toJson (list $mine) }}
+      from: {{ toJson (list $peers) }}
     - ports: [{port: 9090}]
       {{- with .metricsFrom }}
       from: {{ toJson . }}
@@ -55,10 +62,29 @@ spec:
       from: {{ toJson (append . $mine) }}
       {{- end }}
     - ports: [{port: 9091}]
+      {{- if .metricsFrom }}
+      from: {{ toJson (concat .metricsFrom (default list .consoleFrom)) }}
+      {{- end }}
+  # Subscribers choose where notifications go; `edge.config.egress.reach` restricts the destinations.
+  egress: [{}]
+{{- end }}
+{{- if $hasExporter }}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  {{- include "banyan.metadata" (dict "root" $ "component" "export" "name" "export") | nindent 2 }}
+spec:
+  podSelector:
+    matchLabels:
+      {{- include "banyan.selector" (dict "root" $ "component" "export") | nindent 6 }}
+  policyTypes: [Ingress, Egress]
+  ingress:
+    - ports: [{port: 9464}]
       {{- with .metricsFrom }}
       from: {{ toJson . }}
       {{- end }}
-  # Subscribers choose where notifications go; `edge.config.egress.reach` restricts the destinations.
+  # The addresses of the edges and of the object store are not known here.
   egress: [{}]
 {{- end }}
 ---

@@ -6,9 +6,16 @@
 {{- default (ternary (printf "%s-edge" (include "banyan.name" .)) "default" .Values.edge.serviceAccount.create) .Values.edge.serviceAccount.name -}}
 {{- end -}}
 
-{{- range $component, $name := dict "node" (include "banyan.nodeServiceAccount" .) "edge" (include "banyan.edgeServiceAccount" .) }}
-{{- $values := index $.Values $component }}
-{{- if and $values.enabled $values.serviceAccount.create }}
+{{/* The exporter's own service account; empty if it uses that of the nodes. */}}
+{{- define "banyan.exportServiceAccount" -}}
+{{- $account := dig "export" "serviceAccount" dict .Values.AsMap -}}
+{{- default (ternary (printf "%s-export" (include "banyan.name" .)) "" (not (empty $account.create))) $account.name -}}
+{{- end -}}
+
+{{- range $component := list "edge" "export" "node" }}
+{{- $name := include (printf "banyan.%sServiceAccount" $component) $ }}
+{{- $values := default dict (index $.Values $component) }}
+{{- if and $values.enabled (dig "serviceAccount" "create" false $values) }}
 ---
 apiVersion: v1
 kind: ServiceAccount

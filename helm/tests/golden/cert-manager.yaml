@@ -54,9 +54,9 @@ spec:
     kind: ClusterIssuer
     name: public
   privateKey:
-    algorithm: ECDSA
+    algorithm: RSA
     rotationPolicy: Always
-    size: 256
+    size: 2048
   secretName: banyan-https
   secretTemplate:
     labels:

@@ -90,6 +90,7 @@ data:
     linger_ms = 15000
     listen = "0.0.0.0:5683"
     listen_dtls = "0.0.0.0:5684"
+    public_host = "coap.example.com"
     resources = "/etc/banyan/config/lwm2m.csv"
 
     [[coap.keys]]
@@ -426,7 +427,7 @@ spec:
   template:
     metadata:
       annotations:
-        checksum/config: 943547ff7e7feea725dd1adb08dfdee47f36a33cab171d04eaf9c2b7250813cb
+        checksum/config: a66042fef815533c8c6aa5bcfdda04f6be030e840b37ccfd726cb7ba6cc4f109
       labels:
         app.kubernetes.io/component: edge
         app.kubernetes.io/instance: banyan
@@ -452,6 +453,20 @@ spec:
         env:
         - name: RUST_LOG
           value: info
+        - name: HOOK_TOKEN
+          valueFrom:
+            secretKeyRef:
+              key: token
+              name: hooks
+        - name: BANYAN_EDGE_DEVICES__HOOK_TOKEN
+          value: '''''''$(HOOK_TOKEN)'''''''
+        - name: WAKE_PASSWORD
+          valueFrom:
+            secretKeyRef:
+              key: password
+              name: wake
+        - name: BANYAN_EDGE_DEVICES__WAKE_PASSWORD
+          value: '''''''$(WAKE_PASSWORD)'''''''
         image: banyan-edge:0.5.0
         imagePullPolicy: IfNotPresent
         lifecycle:
@@ -668,12 +683,12 @@ spec:
           valueFrom:
             secretKeyRef:
               key: AWS_ACCESS_KEY_ID
-              name: bucket
+              name: lake
         - name: AWS_SECRET_ACCESS_KEY
           valueFrom:
             secretKeyRef:
               key: AWS_SECRET_ACCESS_KEY
-              name: bucket
+              name: lake
         - name: SSL_CERT_FILE
           value: /roots/ca.crt
         image: banyan:0.5.0
@@ -723,7 +738,7 @@ spec:
         runAsUser: 65532
         seccompProfile:
           type: RuntimeDefault
-      serviceAccountName: banyan-node
+      serviceAccountName: banyan-export
       tolerations:
       - operator: Exists
       volumes:
@@ -993,6 +1008,8 @@ spec:
         - --label=app.kubernetes.io/name=banyan
         - --host=nscl.example.com
         - --host=m2m.example.com
+        - --host=acs.example.com
+        - --host=mqtt.example.com
         - --host=banyan-edge
         - --host=banyan-edge.scl
         - --host=banyan-edge.scl.svc
@@ -1099,11 +1116,47 @@ spec:
     - namespaceSelector:
         matchLabels:
           kubernetes.io/metadata.name: monitoring
+    - podSelector:
+        matchLabels:
+          app: oauth2-proxy
     ports:
     - port: 9091
   podSelector:
     matchLabels:
       app.kubernetes.io/component: edge
+      app.kubernetes.io/instance: banyan
+      app.kubernetes.io/name: banyan
+  policyTypes:
+  - Ingress
+  - Egress
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  labels:
+    app.kubernetes.io/component: export
+    app.kubernetes.io/instance: banyan
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: banyan
+    app.kubernetes.io/part-of: banyan
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
+    team: metering
+  name: banyan-export
+  namespace: scl
+spec:
+  egress:
+  - {}
+  ingress:
+  - from:
+    - namespaceSelector:
+        matchLabels:
+          kubernetes.io/metadata.name: monitoring
+    ports:
+    - port: 9464
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/component: export
       app.kubernetes.io/instance: banyan
       app.kubernetes.io/name: banyan
   policyTypes:
@@ -1176,6 +1229,11 @@ spec:
   ingress:
   - from:
     - podSelector:
+        matchExpressions:
+        - key: app.kubernetes.io/component
+          operator: NotIn
+          values:
+          - export
         matchLabels:
           app.kubernetes.io/instance: banyan
           app.kubernetes.io/name: banyan
@@ -1450,6 +1508,30 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
+  labels:
+    app.kubernetes.io/component: edge
+    app.kubernetes.io/instance: banyan
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: banyan
+    app.kubernetes.io/part-of: banyan
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
+    team: metering
+  name: banyan-console
+  namespace: scl
+spec:
+  ports:
+  - name: console
+    port: 9091
+    targetPort: admin
+  selector:
+    app.kubernetes.io/component: edge
+    app.kubernetes.io/instance: banyan
+    app.kubernetes.io/name: banyan
+---
+apiVersion: v1
+kind: Service
+metadata:
   annotations:
     example.com/lb: sticky
   labels:
@@ -1583,6 +1665,31 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
+  labels:
+    app.kubernetes.io/component: export
+    app.kubernetes.io/instance: banyan
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: banyan
+    app.kubernetes.io/part-of: banyan
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
+    team: metering
+  name: banyan-export-metrics
+  namespace: scl
+spec:
+  clusterIP: None
+  ports:
+  - name: metrics
+    port: 9464
+    targetPort: metrics
+  selector:
+    app.kubernetes.io/component: export
+    app.kubernetes.io/instance: banyan
+    app.kubernetes.io/name: banyan
+---
+apiVersion: v1
+kind: Service
+metadata:
   annotations:
     example.com/lb: internal
   labels:
@@ -1639,7 +1746,7 @@ spec:
   - 10.0.0.0/8
   ports:
   - name: mqtts
-    port: 8883
+    port: 443
     protocol: TCP
     targetPort: mqtts
   - name: mqtt
@@ -1726,6 +1833,24 @@ automountServiceAccountToken: false
 kind: ServiceAccount
 metadata:
   annotations:
+    example.com/role: lake
+  labels:
+    app.kubernetes.io/component: export
+    app.kubernetes.io/instance: banyan
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: banyan
+    app.kubernetes.io/part-of: banyan
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
+    team: metering
+  name: banyan-export
+  namespace: scl
+---
+apiVersion: v1
+automountServiceAccountToken: false
+kind: ServiceAccount
+metadata:
+  annotations:
     example.com/role: backups
   labels:
     app.kubernetes.io/component: node
@@ -1787,6 +1912,37 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/component: edge
+      app.kubernetes.io/instance: banyan
+      app.kubernetes.io/name: banyan
+---
+apiVersion: monitoring.coreos.com/v1
+kind: ServiceMonitor
+metadata:
+  labels:
+    app.kubernetes.io/component: export
+    app.kubernetes.io/instance: banyan
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: banyan
+    app.kubernetes.io/part-of: banyan
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
+    release: prometheus
+    team: metering
+  name: banyan-export
+  namespace: scl
+spec:
+  endpoints:
+  - interval: 30s
+    port: metrics
+    relabelings:
+    - sourceLabels:
+      - __meta_kubernetes_pod_name
+      targetLabel: instance
+    - action: labeldrop
+      regex: pod
+  selector:
+    matchLabels:
+      app.kubernetes.io/component: export
       app.kubernetes.io/instance: banyan
       app.kubernetes.io/name: banyan
 ---

@@ -20,6 +20,7 @@ spec:
     name: banyan-self-signed
   privateKey:
     algorithm: ECDSA
+    rotationPolicy: Never
     size: 256
   secretName: banyan-ca
   secretTemplate:

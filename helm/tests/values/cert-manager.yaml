@@ -4,7 +4,7 @@ tls:
   source: certManager
   issuer: {name: cluster-ca, kind: ClusterIssuer}
 edge:
-  https: {issuer: {name: public, kind: ClusterIssuer}}
+  https: {issuer: {name: public, kind: ClusterIssuer}, keyAlgorithm: RSA}
   ingress:
     enabled: true
     className: nginx

@@ -48,16 +48,21 @@ edge:
     enabled: true
     plaintext: true
     udp: true
+    host: acs.example.com
+    hookTokenSecret: hooks
+    wakePasswordSecret: wake
     mapping: |
       type,attribute,parameter
       etsiBattery,standbyTime,X_ACME_Battery.Minutes
     service: {annotations: {example.com/lb: sticky}, spec: {loadBalancerSourceRanges: [10.0.0.0/8]}}
   mqtt:
     enabled: true
+    host: mqtt.example.com
     plaintext: true
-    service: {annotations: {example.com/lb: proxy}, spec: {loadBalancerSourceRanges: [10.0.0.0/8]}}
+    service: {annotations: {example.com/lb: proxy}, ports: {mqtts: 443}, spec: {loadBalancerSourceRanges: [10.0.0.0/8]}}
   coap:
     enabled: true
+    host: coap.example.com
     plaintext: true
     resources: |
       resource,type,container,unit
@@ -67,7 +72,7 @@ edge:
   extraPorts: [{name: one, port: 6683, protocol: UDP}, {name: two, port: 6684, protocol: UDP, nodePort: 30684}]
   ingress: {enabled: true, annotations: {a: b}, tls: [{hosts: [nscl.example.com], secretName: web}]}
   httpRoute: {enabled: true, parentRefs: [{name: public, namespace: gateways}], annotations: {a: b}}
-  console: {secret: people, readOnly: true}
+  console: {secret: people, readOnly: true, service: true}
   trustedRoots: roots
   config:
     coap:
@@ -85,7 +90,14 @@ edge:
 credentials: {secret: devices}
 objectStore: {secret: bucket, region: eu-central-1, endpoint: "https://store.example.net"}
 backup: {enabled: true, place: "s3://backups/scl/"}
-export: {enabled: true, place: "s3://lake/readings", edge: "https://nscl.example.com", tokenSecret: export-token, caSecret: edge-ca}
+export:
+  enabled: true
+  place: "s3://lake/readings"
+  edge: "https://nscl.example.com"
+  tokenSecret: export-token
+  caSecret: edge-ca
+  objectStoreSecret: lake
+  serviceAccount: {create: true, annotations: {example.com/role: lake}}
 metrics:
   monitor: ServiceMonitor
   labels: {release: prometheus}
@@ -95,6 +107,7 @@ metrics:
 networkPolicy:
   enabled: true
   metricsFrom: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}}]
+  consoleFrom: [{podSelector: {matchLabels: {app: oauth2-proxy}}}]
   edgeFrom: [{ipBlock: {cidr: 10.0.0.0/8}}]
   nodeIngress: [{ports: [{port: 7443}]}]
   nodeEgress: [{ports: [{port: 443}]}]

@@ -76,6 +76,7 @@
 {{- $_ := set $settings "plaintext_anywhere" true -}}
 {{- $_ := set $settings "plaintext_credentials" true -}}
 {{- end -}}
+{{- with $edge.coap.host -}}{{- $_ := set $coap "public_host" . -}}{{- end -}}
 {{- if $edge.coap.resources -}}{{- $_ := set $coap "resources" "/etc/banyan/config/lwm2m.csv" -}}{{- end -}}
 {{- $_ := set $settings "coap" $coap -}}
 {{- end -}}

@@ -50,6 +50,9 @@ spec:
           env:
             - name: RUST_LOG
               value: {{ .Values.log.filter | quote }}
+            {{- with include "banyan.edgeSecretEnv" . | trim }}
+            {{- . | nindent 12 }}
+            {{- end }}
             {{- with $edge.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -90,6 +93,26 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
 {{- end }}
+
+{{/* Environment variables that set the edge's secret settings, if its release has them. The quotes keep a secret that looks
+     like a number as text. */}}
+{{- define "banyan.edgeSecretEnv" -}}
+{{- $hook := dict "name" "HOOK_TOKEN" "value" "hookTokenSecret" "key" "token" -}}
+{{- $wake := dict "name" "WAKE_PASSWORD" "value" "wakePasswordSecret" "key" "password" -}}
+{{- $since := (.Files.Get "files/since.yaml" | fromYaml).edge -}}
+{{- $release := include "banyan.programRelease" (dict "root" . "program" "edge") -}}
+{{- range $setting := list $hook $wake -}}
+{{- if semverCompare (printf ">=%s" (get $since (printf "devices.%s" (lower $setting.name)))) $release -}}
+{{- with dig "devices" $setting.value "" $.Values.edge }}
+- name: {{ $setting.name }}
+  valueFrom:
+    secretKeyRef: {name: {{ . }}, key: {{ $setting.key }}}
+- name: BANYAN_EDGE_DEVICES__{{ $setting.name }}
+  value: "'''$({{ $setting.name }})'''"
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
 
 {{/* The edge's volumes. Each is mounted at /etc/banyan/<name>. */}}
 {{- define "banyan.edgeVolumes" -}}

@@ -1,5 +1,6 @@
 {{- $edge := .Values.edge }}
 {{- $service := printf "%s-edge" (include "banyan.name" .) }}
+{{- $mqtt := printf "%s-mqtt-ingress" (include "banyan.name" .) }}
 {{- $port := ternary "http" "https" $edge.http.enabled }}
 {{- if and $edge.enabled $edge.ingress.enabled }}
 apiVersion: networking.k8s.io/v1
@@ -26,6 +27,11 @@ spec:
           - path: /
             pathType: Prefix
             backend: {service: {name: {{ $service }}, port: {name: {{ $port }}}}}
+          {{- if $edge.ingress.mqtt }}
+          - path: /mqtt
+            pathType: Exact
+            backend: {service: {name: {{ $mqtt }}, port: {name: mqtt}}}
+          {{- end }}
     {{- end }}
 {{- end }}
 {{- if and $edge.enabled $edge.httpRoute.enabled }}
@@ -47,4 +53,10 @@ spec:
     - backendRefs:
         - name: {{ $service }}
           port: {{ ternary $edge.service.httpPort $edge.service.httpsPort $edge.http.enabled }}
+    {{- if $edge.httpRoute.mqtt }}
+    - matches: [{path: {type: Exact, value: /mqtt}}]
+      backendRefs:
+        - name: {{ $mqtt }}
+          port: 1883
+    {{- end }}
 {{- end }}

@@ -114,8 +114,24 @@ spec:
   selector:
     {{- include "banyan.selector" (dict "root" $ "component" "edge") | nindent 4 }}
   ports:
+    {{- $service := .service }}
     {{- range .ports }}
-    - {{ toYaml (merge (dict "targetPort" .name) (omit . "containerPort")) | nindent 6 | trim }}
+    {{- $port := merge (dict "targetPort" .name) (omit . "containerPort") }}
+    {{- with get (default dict $service.ports) .name }}{{ $_ := set $port "port" . }}{{ end }}
+    {{- with get (default dict $service.nodePorts) .name }}{{ $_ := set $port "nodePort" . }}{{ end }}
+    - {{ toYaml $port | nindent 6 | trim }}
     {{- end }}
+{{- end }}
+{{- if .Values.edge.console.service }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  {{- include "banyan.metadata" (dict "root" . "component" "edge" "name" "console") | nindent 2 }}
+spec:
+  selector:
+    {{- include "banyan.selector" (dict "root" . "component" "edge") | nindent 4 }}
+  ports:
+    - {name: console, port: 9091, targetPort: admin}
 {{- end }}
 {{- end }}
