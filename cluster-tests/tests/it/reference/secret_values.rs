@@ -61,8 +61,8 @@ async fn configure(site: &Installation) {
     site.ctl(&format!("device set app --secret broker={}", secret("override")));
 }
 
-/// Returns the TR-069 device's trace.
-async fn check_tr069(site: &Installation) -> String {
+/// Returns the TR-069 device's trace, and the device with its tunnel.
+async fn check_tr069(site: &Installation) -> (String, CwmpBox, Tunnel) {
     let mirror = json!({"mgmtObj": {"id": "ppp", "moID": "ppp", "originalMO": PPP}});
     site.administrator().post("/m2m/scls/box/mgmtObjs", mirror).await.expect(201);
     let tunnel = Tunnel::open(&site.edges[0], 7547).await;
@@ -93,15 +93,18 @@ async fn check_tr069(site: &Installation) -> String {
     device.session(["1 BOOT"]).await.expect("a session");
     let expected = [CONTROL.to_owned(), secret("box"), secret("pin"), secret("named")];
     assert_eq!(names.map(|name| device.value(&name).expect("a parameter")), expected);
-    until_campaign(site, "running").await;
+    (text, device, tunnel)
+}
 
+/// The device gets the password of the campaign's download, and then that of a command.
+async fn check_transfers(site: &Installation, device: &CwmpBox) {
+    until_campaign(site, "running").await;
     // A device gets one transfer at a time.
     device.session(device.act().await).await.expect("a session");
     let arguments = format!("url=http://files.invalid/{CONTROL} password={}", secret("upload"));
     site.ctl(&format!("device run box upload {arguments} --no-wait"));
     device.session(["2 PERIODIC"]).await.expect("a session");
     assert_eq!(device.transfer_passwords(), [secret("download"), secret("upload")]);
-    text
 }
 
 async fn run(program: &str, arguments: &str) -> String {
@@ -296,8 +299,9 @@ fn a_secret_reaches_its_devices_and_appears_nowhere_else() {
         site.ctl(&format!("campaign start update --where name=box --command download {arguments}"));
         until_campaign(&site, "pending").await;
         tokio::time::sleep(Duration::from_secs(1)).await;
-        let trace = check_tr069(&site).await;
+        let (trace, device, _tunnel) = check_tr069(&site).await;
         check("the trace", trace.as_bytes(), CONTROL);
+        check_transfers(&site, &device).await;
         check_applications(&site).await;
         check_recorder(&site, &mut viewer).await;
 
