@@ -1,8 +1,8 @@
 //! Human-readable units for size and duration settings: `free_bytes_min = "1 GiB"`, `timeout_ms = "30 s"`.
 //!
 //! A setting's name specifies its unit, so one rule covers all settings of all binaries. Values with units are
-//! converted to numbers before deserialization. The binaries never write units, because older releases and the Helm
-//! chart accept only numbers.
+//! converted to numbers before deserialization. The binaries never write units, because older releases accept only
+//! numbers.
 
 use bytesize::ByteSize;
 use std::{ops::Range, time::Duration};
