@@ -53,7 +53,7 @@ pub use call::{Exchange, OutboundClient};
 pub use config::{Config, ConfigError};
 pub(crate) use deferred::tolerated;
 pub use observe::TooManyObservers;
-pub(crate) use registry::{Failure as RegistryFailure, SubscriberAccess, has_sealed};
+pub(crate) use registry::{Failure as RegistryFailure, SubscriberAccess, has_sealed, is_served_by_edge};
 pub use revocation::CheckedPage;
 pub use rights::RightsCache;
 pub use saf::ForwardOutcome;

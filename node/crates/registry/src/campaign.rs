@@ -49,9 +49,12 @@ pub fn is_campaign(object: &Representation) -> bool {
 pub fn plain_secret(element: &Element) -> Option<(&str, &str)> {
     let is_argument = element.name == "argument" && element.namespace == elements::NAMESPACE;
     let (name, text) = element.text.split_once('=').filter(|_| is_argument)?;
-    Some((name.trim(), text.trim())).filter(|(name, text)| {
-        values::is_secret(name) && !text.is_empty() && !text.starts_with(SEALED_PREFIX)
-    })
+    Some((name.trim(), text.trim())).filter(|(name, text)| is_plain_secret(name, text))
+}
+
+/// Returns true if an argument of a campaign or a command is a secret in plain text.
+pub fn is_plain_secret(name: &str, text: &str) -> bool {
+    values::is_secret(name) && !text.is_empty() && !text.starts_with(SEALED_PREFIX)
 }
 
 /// Returns the collection of the campaigns that have a name of their own.

@@ -16,8 +16,8 @@ mod subscribers;
 mod write;
 
 pub(crate) use presence::Presence;
-pub(crate) use sealed_arguments::has_sealed;
 pub(super) use sealed_arguments::has_sealed_arguments;
+pub(crate) use sealed_arguments::{has_sealed, is_served_by_edge};
 pub(crate) use subscribers::SubscriberAccess;
 
 use super::{RequestRouter, ResponsibleShard, response_of};

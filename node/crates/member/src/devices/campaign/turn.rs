@@ -6,13 +6,14 @@ use super::{
 };
 use crate::{
     clock,
-    request::{RegistryFailure, has_sealed},
+    request::{RegistryFailure, has_sealed, is_served_by_edge},
     subtree::ShardError,
 };
 use banyan_model::{
     Body, Method, Representation, RequestId, ResourceType, ResponsePrimitive, StatusCode, command_values,
     query::DEVICE_INFO,
 };
+use banyan_proto::v1::DeviceRecord;
 use banyan_registry::{
     campaign::{
         Settings,
@@ -186,13 +187,16 @@ impl Turn<'_> {
         }
         let path = shard.scl().local_path(self.device());
         let mut name = path.as_ref().and_then(device::name_at).filter(|_| has_sealed(arguments));
-        if let Some(wanted) = name {
+        if let (Some(path), Some(wanted)) = (&path, name) {
             let view = router
                 .registry()
                 .device(wanted)
                 .await
                 .map_err(|_| ShardError::busy("the registry did not respond"))?;
-            name = name.filter(|_| view.is_some_and(|view| view.contact_ms != 0));
+            // The view has a first contact before the record does.
+            let record =
+                view.and_then(|view| Some(DeviceRecord { contact_ms: view.contact_ms, ..view.record? }));
+            name = name.filter(|_| record.is_some_and(|record| is_served_by_edge(path, &record)));
         }
         let arguments =
             router.reseal(arguments, &stored.creator, name, Instant::now() + REQUEST_TIMEOUT).await?;

@@ -10,13 +10,14 @@ use crate::{
     subtree::ShardError,
 };
 use banyan_model::{
-    Body, Method, RequestPrimitive, Value, command_values,
+    Body, Method, Path, RequestPrimitive, Value, command_values,
     query::{DeviceState, OpenCommand},
+    value::Element,
 };
 use banyan_proto::{release::LaterFeature, v1};
 use banyan_registry::{
     Protocol,
-    campaign::{SEALED_PREFIX, elements, plain_secret},
+    campaign::{SEALED_PREFIX, elements, is_plain_secret, plain_secret},
     device, records, values,
 };
 use data_encoding::BASE64URL_NOPAD;
@@ -42,8 +43,17 @@ fn is_sealed(name: &str, text: &str) -> bool {
     text.starts_with(SEALED_PREFIX) && values::is_secret(name)
 }
 
-fn is_plain_secret(name: &str, text: &str) -> bool {
-    values::is_secret(name) && !text.is_empty() && !text.starts_with(SEALED_PREFIX)
+/// Returns the names and the texts in execReqArgs, so that a text can be replaced without touching the other values.
+fn texts_mut(arguments: &mut Value) -> impl Iterator<Item = (String, &mut String)> {
+    let items = if let Value::Struct(list) = arguments { list.fields.as_mut_slice() } else { &mut [] };
+    items.iter_mut().filter_map(|(_, item)| {
+        let Value::Struct(item) = item else { return None };
+        let name = item.text("name")?.to_owned();
+        match item.fields.iter_mut().find(|(field, _)| *field == "value")? {
+            (_, Value::Any(Element { text, .. }) | Value::Text(text)) => Some((name, text)),
+            _ => None,
+        }
+    })
 }
 
 /// Returns true if a request writes a campaign, or executes a command of an scl, with a secret argument in plain text.
@@ -59,17 +69,20 @@ fn has_plain_secret(request: &RequestPrimitive) -> bool {
     }
 }
 
-/// Returns the name of the scl that a command is for, if an edge sends its commands. Any other scl reads them itself.
+/// Returns true if an edge sends the commands of the scl at a path. Any other scl, such as a gateway, reads them itself.
+pub(crate) fn is_served_by_edge(scl: &Path, record: &v1::DeviceRecord) -> bool {
+    !record.is_deleted
+        && Protocol::stored(&record.protocol).is_managed()
+        && device::path(record) == *scl
+        && (record.contact_ms != 0 || device::has_credentials(record))
+}
+
+/// Returns the name of the scl that a command is for, if an edge sends its commands.
 fn managed_device(open: &OpenRequest) -> Result<Option<String>, ShardError> {
     let scl = open.request.target.subtree().path();
     let Some(name) = device::name_at(&scl) else { return Ok(None) };
-    let is_managed = |record: &v1::DeviceRecord| {
-        !record.is_deleted
-            && Protocol::stored(&record.protocol).is_managed()
-            && (record.contact_ms != 0 || device::has_credentials(record))
-    };
     let record = open.shard.peek_records(|view| records::device(view, name))?;
-    Ok(record.filter(is_managed).map(|record| record.name))
+    Ok(record.filter(|record| is_served_by_edge(&scl, record)).map(|record| record.name))
 }
 
 // No device has a name with a slash, so neither of these can open a device's credential.
@@ -133,16 +146,9 @@ impl RequestRouter {
         let Some(device) = managed_device(open)? else { return Ok(()) };
         let secrets = self.device_secrets(open.deadline).await?;
         let Body::Attribute { value, .. } = &mut open.request.body else { return Ok(()) };
-        let mut arguments = Vec::new();
-        for (name, text) in command_values::pairs(Some(value)) {
-            let text = if is_plain_secret(name, text) {
-                seal(secrets, &for_device(&device), text)?
-            } else {
-                text.to_owned()
-            };
-            arguments.push((name.to_owned(), text));
+        for (_, text) in texts_mut(value).filter(|(name, text)| is_plain_secret(name, text)) {
+            *text = seal(secrets, &for_device(&device), text)?;
         }
-        *value = command_values::arguments(arguments);
         Ok(())
     }
 
@@ -200,18 +206,58 @@ impl RequestRouter {
     }
 
     async fn open_command(&self, command: &mut OpenCommand, deadline: Instant) -> Result<(), Failure> {
-        let pairs = command_values::pairs(command.representation.get(ARGUMENTS));
-        let mut arguments: Vec<_> = pairs.map(|(name, text)| (name.to_owned(), text.to_owned())).collect();
-        let Some(device) = command.path.segments().get(1).filter(|_| has_sealed(&arguments)) else {
+        let (Some(device), Some(mut arguments)) =
+            (command.path.segments().get(1), command.representation.get(ARGUMENTS).cloned())
+        else {
             return Ok(());
         };
-        let secrets = self.device_secrets(deadline).await?;
-        for (name, text) in &mut arguments {
-            if is_sealed(name, text) {
-                *text = open(secrets, &for_device(device), name, text)?;
+        for (name, text) in texts_mut(&mut arguments) {
+            if is_sealed(&name, text) {
+                *text = open(self.device_secrets(deadline).await?, &for_device(device), &name, text)?;
             }
         }
-        command.representation.set(ARGUMENTS, command_values::arguments(arguments));
+        command.representation.set(ARGUMENTS, arguments);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use banyan_model::value::struct_of;
+
+    #[test]
+    fn replacing_a_text_keeps_the_structure_of_the_other_arguments() {
+        let arguments = |password: &str| {
+            let child = Element { name: "day".to_owned(), text: "Monday".to_owned(), ..Element::default() };
+            let window = Value::Any(Element { children: vec![child], ..Element::default() });
+            let items =
+                [("window", window), ("password", Value::Text(password.to_owned()))].map(|(name, value)| {
+                    let fields = vec![("name", Value::Text(name.to_owned())), ("value", value)];
+                    ("execReqArg", struct_of("ExecReqArg", fields))
+                });
+            struct_of("ExecReqArgsList", items.into())
+        };
+        let mut changed = arguments("plain");
+        for (_, text) in texts_mut(&mut changed).filter(|(name, text)| is_plain_secret(name, text)) {
+            *text = "sealed".to_owned();
+        }
+        assert_eq!(changed, arguments("sealed"));
+    }
+
+    #[test]
+    fn a_gateway_is_not_served_by_an_edge_even_if_an_application_has_its_name() {
+        let record = |protocol: Protocol, contact_ms| v1::DeviceRecord {
+            name: "site".to_owned(),
+            protocol: protocol.name().to_owned(),
+            contact_ms,
+            ..Default::default()
+        };
+        let scl = Protocol::Tr069.path("site");
+        assert!(is_served_by_edge(&scl, &record(Protocol::Tr069, 1)));
+        assert!(!is_served_by_edge(&scl, &record(Protocol::Mqtt, 1)));
+        // The registry lists a gateway without a contact and without a credential.
+        assert!(!is_served_by_edge(&scl, &record(Protocol::OmaDm, 0)));
+        assert!(!is_served_by_edge(&Protocol::Mqtt.path("site"), &record(Protocol::Tr069, 1)));
     }
 }
