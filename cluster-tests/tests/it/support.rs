@@ -75,10 +75,10 @@ fn run<F: Future<Output = ()>, Permit>(
     }));
 }
 
-async fn run_within(shares: u32, limit: Duration, test: LocalBoxFuture<'_, ()>) {
+async fn run_within(shares: u32, limit: Duration, mut test: LocalBoxFuture<'_, ()>) {
     let start = Instant::now();
-    // On timeout, the test's future is dropped, and with it the cluster, which kills its processes.
-    assert!(tokio::time::timeout(limit, test).await.is_ok(), "the test took longer than {limit:?}");
+    // The panic drops the test's future, and with it the cluster, which prints its logs only during a panic.
+    assert!(tokio::time::timeout(limit, &mut test).await.is_ok(), "the test took longer than {limit:?}");
     record_time(shares, start.elapsed());
 }
 

@@ -16,10 +16,13 @@ use futures_util::{StreamExt, stream};
 use http::Response;
 use http_body_util::Full;
 use serde_json::json;
-use tokio::{io::AsyncWriteExt, net::TcpStream};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+};
 
 use super::forwarding::create_container;
-use crate::support::{alone, beside};
+use crate::support::{alone, beside, busy};
 
 pub(super) const LIMIT: Duration = Duration::from_secs(400);
 pub(super) const ALICE: &str = "/m2m/applications/alice";
@@ -208,7 +211,7 @@ fn messages_with_many_subscribers_are_stored_in_order_and_in_small_log_entries()
 #[test]
 #[ignore = "extended: gateways"]
 fn a_message_to_a_deleted_tree_delays_only_its_own_client() {
-    beside(LIMIT, || async {
+    busy(LIMIT, || async {
         let site = start().await;
         let alice = customer(&site, "alice", &["tree", "log"]).await;
         let password = std::fs::read_to_string(site.path("alice.password")).unwrap();
@@ -218,9 +221,16 @@ fn a_message_to_a_deleted_tree_delays_only_its_own_client() {
         other.subscribe("log", QoS::AtLeastOnce).await.unwrap();
         let publish = |topic: &str, payload: &str| publish_packet(1, topic, &[0, 1], payload.as_bytes());
         let topics: Vec<u8> = (0..4_000).flat_map(|number| publish(&format!("tree/{number}"), "1")).collect();
-        let mut delayed = socket().await;
+        let (mut responses, mut delayed) = socket().await.into_split();
+        let mut next = async |other: &mut Connection| {
+            let mut received = Vec::new();
+            tokio::select! {
+                message = other.receive() => message.unwrap().payload,
+                end = responses.read_to_end(&mut received) => panic!("the edge closed the delayed connection: {end:?}"),
+            }
+        };
         delayed.write_all(&[connect("delayed"), topics, publish("log", "filled")].concat()).await.unwrap();
-        assert_eq!(other.receive().await.unwrap().payload, "filled");
+        assert_eq!(next(&mut other).await, "filled");
 
         alice.delete(&format!("{ALICE}/containers/tree")).await.expect(204);
         delayed.write_all(&[publish("tree/1", "new"), publish("log", "delayed")].concat()).await.unwrap();
@@ -229,7 +239,7 @@ fn a_message_to_a_deleted_tree_delays_only_its_own_client() {
             other.publish("log", payload, QoS::AtLeastOnce).await.unwrap();
         }
         for payload in ["first", "second", "delayed"] {
-            assert_eq!(other.receive().await.unwrap().payload, payload);
+            assert_eq!(next(&mut other).await, payload);
         }
         let topic =
             alice.get(&format!("{ALICE}/containers/tree/subcontainers/1/contentInstances")).await.expect(200);
