@@ -18,3 +18,11 @@ annotations:
       description: The alert BanyanGatewayClockSkew reports a gateway whose clock is wrong.
     - kind: added
       description: The alerts BanyanClockIgnored and BanyanShardTimeAhead report a clock that has jumped and a shard in the future.
+    - kind: added
+      description: Host names, ports and node ports for the Services, routes for MQTT over WebSocket, and a Service for the console.
+    - kind: added
+      description: A monitor, alerts, a network policy and an optional service account for the exporter.
+    - kind: added
+      description: Settings accept units. The webhook token and the password for connection requests can come from Secrets.
+    - kind: fixed
+      description: Edges with an older image keep their DTLS keys, and the CA of cert-manager keeps its key at renewal.

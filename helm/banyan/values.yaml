@@ -284,7 +284,7 @@ edge:
     # device add`, or with `[[credentials]]` in the Secret `credentials.secret`; edges load new entries within minutes.
     enabled: false
     # @schema {pattern: "^[-.a-zA-Z0-9]*$"}
-    # -- Host name of this Service, which the chart adds to the server certificate.
+    # -- Host name or IPv4 address of this Service, which the chart adds to the server certificate.
     host: ""
     # -- Secret whose key `token` is the bearer token for the webhooks (`devices.hook_token`).
     hookTokenSecret: ""
@@ -324,7 +324,7 @@ edge:
     # -- Accepts [MQTT](../../docs/mqtt.md) over TLS on port 8883, with the certificate and `clientCaSecret` of `edge.https`.
     enabled: false
     # @schema {pattern: "^[-.a-zA-Z0-9]*$"}
-    # -- Host name of this Service, which the chart adds to the server certificate.
+    # -- Host name or IPv4 address of this Service, which the chart adds to the server certificate.
     host: ""
     # -- Also accepts plaintext MQTT on port 1883, where passwords and tokens are sent unencrypted.
     plaintext: false

@@ -1,6 +1,6 @@
 # For each alert, series for which it fires (`bad`) and for which nothing does (`good`), as promtool writes them, a value a minute.
 # `after`: when it is looked at, the time for which the alert waits included. `names`: the instance that the alert names. `interval`: between two
-# values, if not a minute.
+# values, if not a minute. Further cases of an alert have more words after its name.
 BanyanAllNodesDown:
   after: 5m
   # Their pods are gone, and `up` with them. A gateway is there still.
@@ -269,6 +269,10 @@ BanyanExportStalled:
     'banyan_export_failures_total{instance="idle"}': 3x40
     'banyan_export_position_timestamp_seconds{instance="idle"}': 7x40
     'banyan_export_position_timestamp_seconds{instance="replaced"}': 7 stale
+BanyanExportStalled without an exporter:
+  after: 30m
+  bad: {banyan_export_position_timestamp_seconds: 7 7 stale}
+  good: {banyan_export_position_timestamp_seconds: 7x40}
 BanyanExportGaps:
   after: 5m
   bad: {banyan_export_gaps_total: 0 0 2x9}

@@ -34,6 +34,13 @@ def test_the_server_certificate_has_the_hosts_of_all_services_and_the_ingress_on
     assert issued["Certificate/banyan-https"]["spec"]["dnsNames"] == names
 
 
+def test_an_address_is_not_a_dns_name_in_the_certificate():
+    edge = {"https": {"issuer": {"name": "own"}}, "mqtt": {"enabled": True, "host": "192.0.2.7"}}
+    objects = render.render({"tls": {"source": "certManager"}, "scl": {"hosts": ["m2m.example.com"]}, "edge": edge})
+    spec = objects["Certificate/banyan-https"]["spec"]
+    assert (spec["dnsNames"], spec["ipAddresses"]) == (["m2m.example.com"], ["192.0.2.7"])
+
+
 def test_only_the_server_certificate_gets_an_rsa_key_and_the_ca_keeps_its_key():
     objects = render.render({"tls": {"source": "certManager"}, "edge": {"https": {"keyAlgorithm": "RSA"}}})
     keys = {name: objects[f"Certificate/banyan-{name}"]["spec"]["privateKey"] for name in ("https", "edge-tls", "ca")}
@@ -103,6 +110,7 @@ def test_an_older_edge_gets_only_the_secrets_that_it_knows():
     edge = {"image": {"tag": "0.2.0"}, "devices": {"hookTokenSecret": "hooks", "wakePasswordSecret": "wake"}}
     container = render.pod_spec(render.render({"edge": edge})["Deployment/banyan-edge"])["containers"][0]
     assert [one["name"] for one in container["env"]] == ["RUST_LOG", "HOOK_TOKEN", "BANYAN_EDGE_DEVICES__HOOK_TOKEN"]
+    assert "does not support: devices.wake_password" in notes({"edge": edge})
 
 
 def test_notes_warn_of_a_secret_in_the_configmap():

@@ -55,7 +55,7 @@ def test_alerts_fire_when_they_should_and_only_then(tmp_path):
     promtool("check", "rules", ALERTS)
     # Nothing but text: `0x9` is no number here.
     cases = yaml.load((render.HERE / "alerts.yaml").read_text(), yaml.BaseLoader)
-    assert sorted(cases) == sorted(rule["alert"] for rule in rules())
+    assert sorted({name.split()[0] for name in cases}) == sorted(rule["alert"] for rule in rules())
 
     def series(case, which):
         for metric, values in case[which].items():
@@ -77,9 +77,9 @@ def test_alerts_fire_when_they_should_and_only_then(tmp_path):
         {
             "interval": case.get("interval", "1m"),
             "input_series": [*series(case, "bad"), *series(case, "good")],
-            "promql_expr_test": list(expected(alert, case)),
+            "promql_expr_test": list(expected(name.split()[0], case)),
         }
-        for alert, case in cases.items()
+        for name, case in cases.items()
     ]
     file = tmp_path / "tests.yaml"
     file.write_text(yaml.safe_dump({"rule_files": [str(ALERTS)], "evaluation_interval": "15s", "tests": tests}))

@@ -61,8 +61,17 @@ spec:
   {{- $algorithm := default "ECDSA" $certificate.algorithm }}
   privateKey: {algorithm: {{ $algorithm }}, size: {{ ternary 2048 256 (eq $algorithm "RSA") }}, rotationPolicy: Always}
   usages: [digital signature, server auth, client auth]
-  dnsNames:
-    {{- toYaml $certificate.names | nindent 4 }}
+  {{- $hosts := dict "dnsNames" list "ipAddresses" list }}
+  {{- range $certificate.names }}
+  {{- $field := ternary "ipAddresses" "dnsNames" (regexMatch "^[.0-9]+$|:.*:" .) }}
+  {{- $_ := set $hosts $field (append (get $hosts $field) .) }}
+  {{- end }}
+  {{- range $field, $names := $hosts }}
+  {{- with $names }}
+  {{ $field }}:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
+  {{- end }}
   issuerRef:
     {{- toYaml $certificate.issuer | nindent 4 }}
 {{- end }}

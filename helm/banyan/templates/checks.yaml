@@ -44,6 +44,9 @@
 {{- $wrong = append $wrong "edge.https.keyAlgorithm: RSA requires tls.source=certManager; or create the certificate yourself, and set edge.https.secret" -}}
 {{- end -}}
 {{- end -}}
+{{- if and $edge.https.secret (eq (toString $edge.https.keyAlgorithm) "RSA") -}}
+{{- $wrong = append $wrong "edge.https.keyAlgorithm: has no effect on the certificate in edge.https.secret; remove one of them" -}}
+{{- end -}}
 {{- if and $edge.https.clientCrl (not $edge.https.clientCaSecret) -}}
 {{- $wrong = append $wrong "edge.https.clientCaSecret: required by edge.https.clientCrl" -}}
 {{- end -}}
@@ -78,14 +81,27 @@
 {{- end -}}
 {{- end -}}
 {{- range list "ingress" "httpRoute" -}}
-{{- if and (dig . "mqtt" false $edge) (not (and (dig "mqtt" "enabled" false $edge) (dig "mqtt" "ingress" false $edge) $edge.http.enabled)) -}}
-{{- $wrong = append $wrong (printf "edge.%s.mqtt: requires edge.mqtt.enabled, edge.mqtt.ingress and edge.http.enabled" .) -}}
+{{- $hasBackend := and (dig "mqtt" "enabled" false $edge) (dig "mqtt" "ingress" false $edge) $edge.http.enabled -}}
+{{- if and (dig . "mqtt" false $edge) (not (and (dig . "enabled" false $edge) $hasBackend)) -}}
+{{- $wrong = append $wrong (printf "edge.%s.mqtt: requires edge.%s.enabled, edge.mqtt.enabled, edge.mqtt.ingress and edge.http.enabled" . .) -}}
 {{- end -}}
 {{- end -}}
-{{- range include "banyan.edgeServices" . | fromJsonArray -}}
-{{- if and .service.nodePorts (eq .service.type "ClusterIP") -}}
+{{- $services := include "banyan.edgeServices" . | fromJsonArray -}}
+{{- $portNames := list -}}
+{{- range $services -}}
+{{- if ne .name "mqtt-ingress" }}{{ range .ports }}{{ $portNames = append $portNames .name }}{{ end }}{{ end -}}
+{{- end -}}
+{{- range $services -}}
 {{- $path := ternary "edge" (printf "edge.%s" (trimSuffix "-udp" .name)) (eq .name "edge") -}}
+{{- if and .service.nodePorts (eq .service.type "ClusterIP") -}}
 {{- $wrong = append $wrong (printf "%s.service.nodePorts: requires the type NodePort or LoadBalancer" $path) -}}
+{{- end -}}
+{{- range $key, $ports := pick .service "ports" "nodePorts" -}}
+{{- range $name, $_ := $ports -}}
+{{- if not (has $name $portNames) -}}
+{{- $wrong = append $wrong (printf "%s.service.%s.%s: the Service has no such port; enable its listener, or remove the value" $path $key $name) -}}
+{{- end -}}
+{{- end -}}
 {{- end -}}
 {{- end -}}
 {{- if and $edge.httpRoute.enabled (not $edge.http.enabled) -}}

@@ -94,23 +94,25 @@ spec:
         {{- end }}
 {{- end }}
 
-{{/* Environment variables that set the edge's secret settings, if its release has them. The quotes keep a secret that looks
-     like a number as text. */}}
+{{/* The edge's settings that come from Secrets, each with the name and the key of its Secret, as JSON. */}}
+{{- define "banyan.edgeSecretSettings" -}}
+{{- $devices := dict -}}
+{{- with dig "devices" "hookTokenSecret" "" .Values.edge }}{{ $_ := set $devices "hook_token" (dict "name" . "key" "token") }}{{ end -}}
+{{- with dig "devices" "wakePasswordSecret" "" .Values.edge }}{{ $_ := set $devices "wake_password" (dict "name" . "key" "password") }}{{ end -}}
+{{- toJson (dict "devices" $devices) -}}
+{{- end -}}
+
+{{/* Environment variables for those settings, if the edge's release has them. The quotes keep a secret that looks like a number
+     as text. */}}
 {{- define "banyan.edgeSecretEnv" -}}
-{{- $hook := dict "name" "HOOK_TOKEN" "value" "hookTokenSecret" "key" "token" -}}
-{{- $wake := dict "name" "WAKE_PASSWORD" "value" "wakePasswordSecret" "key" "password" -}}
-{{- $since := (.Files.Get "files/since.yaml" | fromYaml).edge -}}
-{{- $release := include "banyan.programRelease" (dict "root" . "program" "edge") -}}
-{{- range $setting := list $hook $wake -}}
-{{- if semverCompare (printf ">=%s" (get $since (printf "devices.%s" (lower $setting.name)))) $release -}}
-{{- with dig "devices" $setting.value "" $.Values.edge }}
-- name: {{ $setting.name }}
+{{- $settings := include "banyan.edgeSecretSettings" . | fromJson -}}
+{{- $_ := include "banyan.leaveOut" (dict "root" . "program" "edge" "settings" $settings) -}}
+{{- range $setting, $secret := $settings.devices }}
+- name: {{ upper $setting }}
   valueFrom:
-    secretKeyRef: {name: {{ . }}, key: {{ $setting.key }}}
-- name: BANYAN_EDGE_DEVICES__{{ $setting.name }}
-  value: "'''$({{ $setting.name }})'''"
-{{- end -}}
-{{- end -}}
+    secretKeyRef: {name: {{ $secret.name }}, key: {{ $secret.key }}}
+- name: BANYAN_EDGE_DEVICES__{{ upper $setting }}
+  value: "'''$({{ upper $setting }})'''"
 {{- end -}}
 {{- end -}}
 
