@@ -6,6 +6,7 @@ mod fleet;
 
 use std::time::{Duration, Instant};
 
+use cluster_tests::binaries;
 use cluster_tests::body::{self, element, elements};
 use cluster_tests::cluster::Config;
 use cluster_tests::cwmp_box::{self, CwmpBox, Effect, Quirks};
@@ -118,6 +119,28 @@ fn a_campaign_cancels_commands_that_a_device_has_not_fetched() {
         sessions(&device, "2 PERIODIC").await.expect("a session");
         let progress = progress_when(&mut operator, name, has_ended).await;
         assert_eq!((number(&progress, "succeeded"), files.fetch_count("/firmware")), (1, 1), "{progress}");
+    });
+}
+
+#[test]
+#[ignore = "gate"]
+fn the_start_of_a_campaign_warns_of_a_password_that_the_cluster_cannot_encrypt() {
+    beside(Duration::from_secs(120), || async {
+        let cluster = cluster(Config::single()).await;
+        let edge = Edge::start(&cluster, &["a"]).await;
+        registered(&cluster, "a").await;
+        sessions(&CwmpBox::new(edge.device("a")), "1 BOOT").await.expect("a session");
+        let group = body::group("all", "SCL", &["/m2m/scls/a".to_owned()]);
+        expect("group", 201, cluster.device("/m2m").create("/m2m/groups", &group).await);
+
+        let start = "ctl campaign start c --group all --command download url=http://files.invalid/2.0 password=sesame";
+        let mut command = tokio::process::Command::from(binaries::banyan());
+        let output =
+            command.args(start.split(' ')).args(["--node", cluster.node_rpc(0)]).output().await.unwrap();
+        let warnings = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{warnings}");
+        assert!(warnings.contains("the argument password is stored in plain text"), "{warnings}");
+        assert!(!warnings.contains("sesame"), "{warnings}");
     });
 }
 
