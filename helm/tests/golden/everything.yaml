@@ -1746,11 +1746,11 @@ spec:
   - 10.0.0.0/8
   ports:
   - name: mqtts
-    port: 443
+    port: 8883
     protocol: TCP
     targetPort: mqtts
   - name: mqtt
-    port: 1883
+    port: 1884
     protocol: TCP
     targetPort: mqtt
   selector:

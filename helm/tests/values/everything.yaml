@@ -59,7 +59,7 @@ edge:
     enabled: true
     host: mqtt.example.com
     plaintext: true
-    service: {annotations: {example.com/lb: proxy}, ports: {mqtts: 443}, spec: {loadBalancerSourceRanges: [10.0.0.0/8]}}
+    service: {annotations: {example.com/lb: proxy}, ports: {mqtt: 1884}, spec: {loadBalancerSourceRanges: [10.0.0.0/8]}}
   coap:
     enabled: true
     host: coap.example.com
