@@ -82,6 +82,17 @@ fn failed_devices(site: &Installation) -> Vec<String> {
         .collect()
 }
 
+/// Returns the failed devices, once the campaign counts them as failed and all others as pending.
+async fn until_failures_are_counted(site: &Installation) -> Vec<String> {
+    eventually(TIMEOUT, async || {
+        let failed = failed_devices(site);
+        let shown = ctl_json(site, "campaign show update");
+        let matches = shown["failed"] == failed.len() && shown["pending"] == DEVICES - failed.len();
+        if matches { Ok(failed) } else { Err(format!("{failed:?}: {shown}")) }
+    })
+    .await
+}
+
 #[test]
 #[ignore = "extended: large-clusters"]
 fn the_failed_devices_of_a_stopped_campaign_are_listed_and_retried() {
@@ -110,15 +121,13 @@ fn the_failed_devices_of_a_stopped_campaign_are_listed_and_retried() {
         // The file is missing, so the first stage fails.
         let arguments = format!("url={} username=ada password={PASSWORD}", files.url("/2.0"));
         site.ctl(&format!("campaign start update --where protocol=tr069 --stages 25,100 --expect firmware=2.0 --command download {arguments}"));
-        connect_until(
-            &site,
-            &devices,
-            json!({ "state": "stopped", "failed": 3, "running": 0, "pending": 9 }),
-        )
-        .await;
+        connect_until(&site, &devices, json!({ "state": "stopped", "running": 0 })).await;
         until_stopped_campaigns(&site, 1.0).await;
-        let failed = failed_devices(&site);
-        assert_eq!(failed.len(), 3);
+        let failed = until_failures_are_counted(&site).await;
+        // The results of half of a stage suffice, so the campaign can stop before its third device connects.
+        assert!((2..=3).contains(&failed.len()), "{failed:?}");
+        let unretried = failed.len() - 1;
+        let remaining = DEVICES - unretried;
         let shown = ctl_json(&site, &format!("device show {}", failed[0]));
         assert!(
             shown["campaigns"][0]["fault"].as_str().is_some_and(|fault| fault.starts_with("901")),
@@ -133,7 +142,9 @@ fn the_failed_devices_of_a_stopped_campaign_are_listed_and_retried() {
         assert_eq!(failed_devices(&site), failed[1..]);
         let overlap = site.ctl("campaign start other --where protocol=tr069 --command reboot --dry-run");
         assert!(
-            overlap.contains("10 of these devices are also pending or running in the campaign update"),
+            overlap.contains(&format!(
+                "{remaining} of these devices are also pending or running in the campaign update"
+            )),
             "{overlap}"
         );
         site.ctl("campaign pause update");
@@ -141,7 +152,12 @@ fn the_failed_devices_of_a_stopped_campaign_are_listed_and_retried() {
         sleep(Duration::from_secs(1)).await;
         assert_eq!(files.fetch_count("/2.0"), 0);
         site.ctl("campaign resume update");
-        connect_until(&site, &devices, json!({ "state": "finished", "succeeded": 10, "failed": 2 })).await;
+        connect_until(
+            &site,
+            &devices,
+            json!({ "state": "finished", "succeeded": remaining, "failed": unretried }),
+        )
+        .await;
         until_stopped_campaigns(&site, 0.0).await;
         site.ctl("campaign retry update");
         connect_until(&site, &devices, json!({ "state": "finished", "succeeded": DEVICES, "failed": 0 }))
