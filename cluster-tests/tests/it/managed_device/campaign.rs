@@ -97,6 +97,12 @@ fn a_campaign_cancels_commands_that_a_device_has_not_fetched() {
         let progress = run(&mut operator, "hasty", &url, "<c:minutes>0</c:minutes>").await;
         assert_eq!(element(&progress, "end"), Some("finished"), "{progress}");
         assert_eq!((number(&progress, "failed"), number(&progress, "unreached")), (0, 2), "{progress}");
+        let shown = cluster.ctl(&["campaign", "show", "hasty"], 0).await.expect("a summary");
+        assert!(shown.starts_with("incomplete: 2 of 2 devices were not reached"), "{shown}");
+        assert!(members.iter().all(|member| shown.contains(&format!("not reached: {member}\n"))), "{shown}");
+        let shown = cluster.ctl(&["campaign", "show", "hasty", "-o", "json"], 0).await.expect("a summary");
+        let shown: serde_json::Value = serde_json::from_str(&shown).expect("JSON");
+        assert!(shown["state"] == "finished" && shown["incomplete"] == true, "{shown}");
         sessions(&device, "2 PERIODIC").await.expect("a session");
         assert_eq!(files.fetch_count("/firmware"), 0);
 

@@ -127,6 +127,23 @@ fn a_device_gets_the_command_of_a_campaign_in_its_first_session() {
 
 #[test]
 #[ignore = "gate"]
+fn a_command_that_is_bound_to_other_firmware_is_not_sent() {
+    beside(Duration::from_secs(120), || async {
+        let (_cluster, edge, mut application) = start_for_device("a").await;
+        session(&edge, "open sesame", &[]).await;
+        for (firmware, executions, code) in [("1.0", 0, "9001"), ("value of ./DevDetail/FwV", 1, "0")] {
+            let condition = [("banyan:ifFirmware", firmware)];
+            let reboot = execute(&mut application, "/m2m/scls/a/mgmtObjs/reboot", &condition).await;
+            let commands = session(&edge, "open sesame", &[]).await;
+            let executed = commands.iter().filter(|command| command.starts_with("Exec"));
+            assert_eq!(executed.count(), executions, "{commands:?}");
+            assert_eq!(fault_code(&ended(&mut application, &reboot).await), code);
+        }
+    });
+}
+
+#[test]
+#[ignore = "gate"]
 fn a_device_with_a_wrong_password_is_rejected_and_listed() {
     waiting(Duration::from_secs(120), || async {
         let (cluster, edge, _) = start_for_device("a").await;

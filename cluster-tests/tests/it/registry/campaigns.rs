@@ -99,6 +99,42 @@ fn a_campaign_waits_for_a_device_and_checks_its_version_when_it_comes() {
 
 #[test]
 #[ignore = "gate"]
+fn a_campaign_with_a_list_of_devices_checks_its_selector_until_the_command_is_sent() {
+    beside(LIMIT, || async {
+        let cluster = cluster(config(1)).await;
+        let names = ["relabeled", "unchanged", "updated"];
+        import(&cluster, "tr069", &names).await;
+        let devices = names.map(|name| CwmpBox::new(tr069(&cluster, 0, name)));
+        join_all(devices.iter().map(contact)).await;
+        let files = FileServer::start().await;
+        // With this name, it works like a campaign that release 0.4.0 has started.
+        let name = "v=2";
+        let options = "--where firmware=1.0 --where hold!=yes --force --stages 100";
+        let preview =
+            ctl(&cluster, &format!("campaign start {name} {options} --command reboot --dry-run")).await;
+        assert!(preview["warnings"].to_string().contains("choose a name without"), "{preview}");
+        start(&cluster, &files, name, options).await;
+        for device in names {
+            eventually(TIMEOUT, async || match try_ctl(&cluster, &format!("device show {device}")).await? {
+                shown if shown["commands"].to_string().contains("INITIATED") => Ok(()),
+                shown => Err(shown.to_string()),
+            })
+            .await;
+        }
+
+        devices[2].change("Device.DeviceInfo.SoftwareVersion", "3.0");
+        contact(&devices[2]).await;
+        assert_eq!(downloads(&devices[2]), 0);
+        ctl(&cluster, "device label relabeled hold=yes").await;
+        until_campaign(&cluster, name, json!({ "skipped": 2 })).await;
+        join_all(devices.iter().map(contact)).await;
+        until_campaign(&cluster, name, json!({ "state": "finished", "succeeded": 1, "failed": 0 })).await;
+        assert_eq!(devices.each_ref().map(downloads), [0, 1, 0]);
+    });
+}
+
+#[test]
+#[ignore = "gate"]
 fn a_download_that_is_lost_with_its_session_is_sent_when_the_device_retries() {
     beside(LIMIT, || async {
         let cluster = cluster(config(1)).await;

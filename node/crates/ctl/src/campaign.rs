@@ -17,7 +17,7 @@ use banyan_registry::{
     campaign::{
         SEARCH_STRING, collection,
         elements::{self, element},
-        plain_secret,
+        name_at, plain_secret,
     },
     times,
 };
@@ -29,6 +29,8 @@ use targets::Targets;
 
 /// Number of campaigns that `list` reads concurrently.
 const READS_MAX: usize = 32;
+const UNSELECTABLE_NAME: &str = "a selector cannot contain this campaign's name, so the campaign keeps no result per device and waits only \
+                                 --minutes for each; choose a name without =, ! and *";
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Command {
@@ -145,6 +147,9 @@ async fn begin(start: Start, output: Output) -> Result<(), CtlError> {
         None => {
             let mut targets = Targets::of_selector(&registry, &start.conditions, start.review).await?;
             targets.warn_of_overlaps(&registry, &start.conditions).await?;
+            if name_at(&path(&start.name)).is_none() {
+                targets.warnings.push(UNSELECTABLE_NAME.to_owned());
+            }
             targets
         }
     };
@@ -222,7 +227,7 @@ async fn list(tree: &Tree, output: Output) -> Result<(), CtlError> {
         let row = |of: &Summary| {
             let counts = [of.devices, of.succeeded, of.failed, of.unreached, of.pending]
                 .map(|count| count.to_string());
-            [of.campaign.clone(), of.state.clone()].into_iter().chain(counts).collect()
+            [of.campaign.clone(), of.shown_state().to_owned()].into_iter().chain(counts).collect()
         };
         let header = ["CAMPAIGN", "STATE", "DEVICES", "SUCCEEDED", "FAILED", "UNREACHED", "PENDING"];
         table(&header, campaigns.iter().map(row).collect())

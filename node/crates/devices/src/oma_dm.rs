@@ -421,8 +421,9 @@ impl Devices {
         if !open.presets.has_started() && work.is_described() {
             let description = work.objects();
             work.ensure(self.results.start_presets(&open.device, &description, &mut open.presets).await);
-            let command = open.presets.command.take();
-            if let Some(command) = command.and_then(|command| commands::add(&mut state.commands, command)) {
+            open.presets.commands.extend(self.results.check_firmware(state, &description).await);
+            let due = open.presets.commands.drain(..);
+            for command in due.filter_map(|command| commands::add(&mut state.commands, command)) {
                 banyan_management::internal::add_command(work, command);
             }
         }

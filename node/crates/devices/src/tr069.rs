@@ -131,8 +131,9 @@ impl Devices {
             .iter()
             .find(|parameter| parameter.name.ends_with(".DeviceInfo.SoftwareVersion"))
             .map(|parameter| parameter.value.as_str());
-        let describes =
-            !is_routine(inform) || memory.as_ref().is_none_or(|memory| !memory.is_fresh(software));
+        let describes = !is_routine(inform)
+            || memory.as_ref().is_none_or(|memory| !memory.is_fresh(software))
+            || state.commands.iter().any(commands::is_conditional);
         // A factory reset clears the device's notification settings.
         let is_new = is_reset(inform);
         if is_new && let Err(error) = self.results.record_reset(&device, Protocol::Tr069).await {
@@ -335,6 +336,9 @@ impl Devices {
                     let description = if open.describes { open.session.objects() } else { Vec::new() };
                     open.presets.unexpanded =
                         self.results.start_presets(&open.device, &description, &mut open.presets).await;
+                    open.presets
+                        .commands
+                        .extend(self.results.check_firmware(&mut open.state, &description).await);
                     Step::End
                 }
                 Step::End if !open.presets.unexpanded.is_empty() => {
@@ -343,7 +347,7 @@ impl Devices {
                         Err(tables) => internal::list_instances(&mut open.session, tables),
                     }
                 }
-                Step::End if let Some(command) = open.presets.command.take() => {
+                Step::End if let Some(command) = open.presets.commands.pop_front() => {
                     let command = commands::add(&mut open.state.commands, command)
                         .and_then(|command| open.reads.take(command));
                     command.map_or(Step::End, |command| internal::send_command(&mut open.session, command))

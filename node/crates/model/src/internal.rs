@@ -108,3 +108,12 @@ pub fn mark_readings_type(instance: &mut crate::Representation, readings_type: S
 
 /// Marks a flexContainer whose `cs` includes the names of its attributes. Release 0.4.0 cannot read a record that has it.
 pub const SIZE_HAS_NAMES: &str = crate::onem2m::generic::SIZE_HAS_NAMES;
+
+/// The argument of an EXECUTE that names the firmware version which the device must run when the command is sent. The execInstance
+/// has it as a result instead, because an edge of release 0.4.0 rejects an unknown argument.
+pub const IF_FIRMWARE: &str = "banyan:ifFirmware";
+
+/// Returns the names and the texts in execReqArgs, so that a text can be replaced without touching the other values.
+pub fn argument_texts(arguments: &mut crate::Value) -> impl Iterator<Item = (String, &mut String)> {
+    crate::command_values::texts_mut(arguments)
+}

@@ -5,6 +5,7 @@
 //! the [`results`], which follows its [`attempt`]s. The [`stages`] advance with the sums of these results.
 
 pub mod attempt;
+pub mod condition;
 pub mod elements;
 mod progress;
 pub mod results;

@@ -166,6 +166,35 @@ fn the_target_version_decides_which_devices_succeed_and_which_are_left_alone() {
 
 #[test]
 #[ignore = "gate"]
+fn a_queued_command_is_withdrawn_if_its_device_changes_its_firmware_or_leaves_the_group() {
+    waiting(LIMIT, || async {
+        let mut fleet = Fleet::start(4, |_, config| config).await;
+        fleet.start_campaign("c", "<c:version>2.0</c:version>").await;
+        let all_are_queued = |progress: &str| {
+            let running = element(progress, "running").unwrap_or_default();
+            running.split_whitespace().filter(|run| !run.ends_with(':')).count() == 4
+        };
+        progress_when(&mut fleet.operator, "c", all_are_queued).await;
+        for (device, firmware) in fleet.devices.iter().zip(["3.0", "2.0"]) {
+            device.change("Device.DeviceInfo.SoftwareVersion", firmware);
+        }
+        fleet.inform_until("c", |number| number < 3, has_succeeded(1)).await;
+        assert_eq!(fleet.downloads(), [0, 0, 1, 0]);
+
+        let members = fleet.members[..3].to_vec();
+        fleet.set_members(&members).await;
+        let progress = progress_when(&mut fleet.operator, "c", has_ended).await;
+        sessions(&fleet.devices[3], "2 PERIODIC").await.expect("a session");
+        assert_eq!(fleet.downloads(), [0, 0, 1, 0], "{progress}");
+        let counts = ["succeeded", "upToDate", "skipped", "failed"].map(|name| number(&progress, name));
+        assert_eq!(counts, [1, 1, 2, 0], "{progress}");
+        let names_the_cause = |skip: &str| skip.starts_with(&members[0]) && skip.contains("3.0");
+        assert!(elements(&progress, "skip").any(names_the_cause), "{progress}");
+    });
+}
+
+#[test]
+#[ignore = "gate"]
 fn offline_devices_do_not_stall_a_campaign() {
     waiting(LIMIT, || async {
         let mut fleet = Fleet::start(5, |_, config| config).await;

@@ -12,6 +12,8 @@ use std::fmt;
 pub(super) struct Summary {
     pub(super) campaign: String,
     pub(super) state: String,
+    /// True if the campaign has finished without reaching some of its devices.
+    incomplete: bool,
     pub(super) devices: usize,
     begun: usize,
     pub(super) pending: usize,
@@ -26,6 +28,7 @@ pub(super) struct Summary {
     why: String,
     failures: Vec<String>,
     skips: Vec<String>,
+    unreached_devices: Vec<String>,
     /// The last round that has taken effect, if the campaign is decided at each contact.
     #[serde(skip)]
     pub(super) round: Option<u32>,
@@ -51,6 +54,7 @@ impl Summary {
         Ok(Some(Summary {
             campaign: name.to_owned(),
             state: state.to_owned(),
+            incomplete: state == "finished" && count("unreached") > 0,
             devices: count("devices"),
             begun: count("begun"),
             pending: count("devices").saturating_sub(count("begun")),
@@ -68,8 +72,14 @@ impl Summary {
             why: text("why").to_owned(),
             failures: texts("failure"),
             skips: texts("skip"),
+            unreached_devices: texts("unreachedDevice"),
             round: progress.map(|progress| progress.round),
         }))
+    }
+
+    /// Returns the state as a person reads it. Scripts wait for `finished` in the JSON, so `state` stays that.
+    pub(super) fn shown_state(&self) -> &str {
+        if self.incomplete { "incomplete" } else { &self.state }
     }
 
     pub(super) fn has_ended(&self) -> bool {
@@ -79,10 +89,8 @@ impl Summary {
 
 impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Summary {
-            campaign: name, state, devices, begun, running, succeeded, failed, unreached, why, ..
-        } = self;
-        writeln!(f, "{state}{}{why}", if why.is_empty() { "" } else { ": " })?;
+        let Summary { campaign: name, devices, begun, running, succeeded, failed, unreached, why, .. } = self;
+        writeln!(f, "{}{}{why}", self.shown_state(), if why.is_empty() { "" } else { ": " })?;
         write!(
             f,
             "{begun} of {devices} devices: {succeeded} succeeded, {failed} failed, {unreached} not reached, "
@@ -95,6 +103,7 @@ impl fmt::Display for Summary {
         writeln!(f, "{running} running")?;
         self.failures.iter().try_for_each(|failure| writeln!(f, "  {failure}"))?;
         self.skips.iter().try_for_each(|skip| writeln!(f, "  skipped {skip}"))?;
+        self.unreached_devices.iter().try_for_each(|device| writeln!(f, "  not reached: {device}"))?;
         for (count, state) in [(*failed, CampaignState::Failed), (self.pending, CampaignState::Pending)] {
             if count > 0 && self.round.is_some() {
                 let condition = campaign::condition(name, state);

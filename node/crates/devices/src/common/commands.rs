@@ -9,7 +9,12 @@ use banyan_model::{
     Body, Entity, Method, Operation, Path, Representation, RequestPrimitive, ResourceType, StatusCode,
     Timestamp, Value, command_values, execute, primitive::Conditions, query::OpenCommand,
 };
-use banyan_registry::{campaign::attempt, masking::SecretMask, secret_values::explicit, values};
+use banyan_registry::{
+    campaign::{attempt, condition},
+    masking::SecretMask,
+    secret_values::explicit,
+    values,
+};
 use tokio::time::Instant;
 
 /// Names of the results that are written when a command is sent.
@@ -20,15 +25,30 @@ const SOFTWARE: &str = "softwareVersion";
 const ATTEMPTS_MAX: usize = 5;
 
 /// Converts open commands to the type that sessions use. Commands of an unknown type are skipped, and so is an unsent command of a
-/// campaign, which an earlier session has left behind. The campaign may not want it any more.
+/// campaign that must first be checked against what the device reports in this session.
 pub(crate) fn of_session(open: &[OpenCommand]) -> Vec<Command> {
     open.iter()
-        .filter(|open| !attempt::needs_check(&open.path, &open.representation))
+        .filter(|open| !attempt::needs_check(&open.path, &open.representation) && !is_conditional(open))
         .filter_map(command)
         .collect()
 }
 
-/// Adds the command that a campaign wants this session to send.
+/// Returns true for an unsent command that is bound to a firmware version.
+pub(crate) fn is_conditional(open: &OpenCommand) -> bool {
+    condition::required_firmware(&open.representation).is_some()
+}
+
+/// Finishes a conditional command because its device runs this version, unless it was finished or canceled in the meantime.
+pub(crate) async fn withdraw(
+    client: &Client,
+    open: &mut OpenCommand,
+    firmware: &str,
+    deadline: Instant,
+) -> Result<(), RequestError> {
+    write(client, open, "FINISHED", condition::withdrawal(firmware), deadline).await.map(drop)
+}
+
+/// Adds a command that a campaign wants this session to send.
 pub(crate) fn add(open: &mut Vec<OpenCommand>, new: OpenCommand) -> Option<Command> {
     open.retain(|known| known.path != new.path);
     let command = command(&new);

@@ -21,7 +21,7 @@ use banyan_registry::{
     presets, values,
     wildcards::{self, Instances},
 };
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use tracing::warn;
 
 /// The `Change::number` of the first preset. The others count down from it.
@@ -43,8 +43,8 @@ pub(crate) struct PresetRound {
     pub(crate) unexpanded: Vec<Change>,
     results: Vec<v1::AppliedPreset>,
     pub(crate) session: SessionKind,
-    /// The command of a campaign, which the session sends after the desired values.
-    pub(crate) command: Option<OpenCommand>,
+    /// The commands of campaigns, which the session sends after the desired values.
+    pub(crate) commands: VecDeque<OpenCommand>,
 }
 
 impl PresetRound {
@@ -58,7 +58,7 @@ impl PresetRound {
             unexpanded: Vec::new(),
             results: Vec::new(),
             session: SessionKind::Ordinary,
-            command: None,
+            commands: VecDeque::new(),
         }
     }
 
@@ -137,6 +137,13 @@ pub(crate) fn remove_secrets(parameters: &mut Vec<(String, String)>, object: &st
     });
 }
 
+/// Returns the facts in a device's description.
+pub(super) fn facts_in(description: &[Object]) -> Vec<v1::DeviceValue> {
+    let info = description.iter().filter(|object| object.kind == "etsiDeviceInfo");
+    let attributes = || info.clone().flat_map(|object| &object.attributes);
+    values::facts_of(|wanted| attributes().find(|(name, _)| name == wanted).map(|(_, text)| text.as_str()))
+}
+
 /// Returns the position among the sources that a change has, if it is that of a preset.
 fn index_of(number: u64) -> Option<usize> {
     usize::try_from(FIRST.checked_sub(number)?).ok()
@@ -166,15 +173,11 @@ impl ResultRecorder {
         description: &[Object],
         round: &mut PresetRound,
     ) -> Result<Vec<Change>, RequestError> {
-        let info = description.iter().filter(|object| object.kind == "etsiDeviceInfo");
-        let attributes = || info.clone().flat_map(|object| &object.attributes);
-        let facts = values::facts_of(|wanted| {
-            attributes().find(|(name, _)| name == wanted).map(|(_, text)| text.as_str())
-        });
+        let facts = facts_in(description);
         let report = v1::DeviceReport { facts, session: round.session.into(), ..Default::default() };
         let result = self.report(device, round.protocol, report).await;
         let result = result.inspect_err(|_| _ = self.metrics.presets.failed.inc())?;
-        round.command = campaign_command(&result)?;
+        round.commands.extend(campaign_command(&result)?);
         let desired = round.desired.insert(result.desired);
         let change = |(index, source)| {
             let parameters = presets::due(source, clock::now_ms(), round.checks_drift);

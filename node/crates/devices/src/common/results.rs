@@ -1,6 +1,6 @@
 //! Records a session's operations before they are sent to the device, and stores their results.
 
-use super::{CREDENTIALS, NEW_PASSWORD, commands, now, stored::TreeClient, trace::Trace};
+use super::{CREDENTIALS, NEW_PASSWORD, commands, now, presets::facts_in, stored::TreeClient, trace::Trace};
 use crate::metrics::DeviceMetrics;
 use banyan_client::{Client, registry::Registry};
 use banyan_edge_core::{
@@ -8,8 +8,12 @@ use banyan_edge_core::{
     inbound::EdgeContext,
     presence::{Cause, Presence},
 };
-use banyan_management::edit::Outcome;
-use banyan_model::{Path, Scl, Timestamp, query::DeviceState};
+use banyan_management::{edit::Outcome, mapping::Object};
+use banyan_model::{
+    Path, Scl, Timestamp,
+    query::{DeviceState, OpenCommand},
+};
+use banyan_registry::{campaign::condition, values};
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 use tracing::{info, warn};
@@ -46,6 +50,36 @@ impl ResultRecorder {
         for number in trace.change_numbers {
             self.report_change(&device.child("mgmtObjs"), number, None, trace.messages.clone()).await;
         }
+    }
+
+    /// Removes the conditional commands from `state`. Returns those for the firmware in this description, and withdraws the others.
+    /// A command that cannot be decided or withdrawn now stays queued for the next session.
+    pub(crate) async fn check_firmware(
+        &self,
+        state: &mut DeviceState,
+        description: &[Object],
+    ) -> Vec<OpenCommand> {
+        let conditional: Vec<OpenCommand> =
+            state.commands.extract_if(.., |command| commands::is_conditional(command)).collect();
+        let mut due = Vec::new();
+        for mut command in conditional {
+            let facts = facts_in(description);
+            let Some(firmware) = values::get(&facts, "firmware") else {
+                warn!(command = %command.path, "held back a command: the device has not reported its firmware version");
+                continue;
+            };
+            if condition::required_firmware(&command.representation) == Some(firmware) {
+                due.push(command);
+                continue;
+            }
+            info!(command = %command.path, firmware, "withdrawing a command: the device's firmware has changed");
+            if let Err(error) =
+                commands::withdraw(&self.client, &mut command, firmware, self.deadline()).await
+            {
+                warn!(command = %command.path, %error, "failed to withdraw a command");
+            }
+        }
+        due
     }
 
     /// Records that a command, or a request to add an object, is about to be sent to the device. Returns false if it

@@ -42,13 +42,12 @@ impl Arguments {
 
 impl Lwm2mSession<'_> {
     /// Sends the pending commands, and checks the running ones.
-    pub(super) async fn run_commands(
-        &mut self,
-        of_campaign: Option<OpenCommand>,
-    ) -> Result<(), SessionError> {
+    pub(super) async fn run_commands(&mut self, of_campaigns: Vec<OpenCommand>) -> Result<(), SessionError> {
         let mut is_updating = false;
         let mut all = commands::of_session(&self.state.commands);
-        all.extend(of_campaign.and_then(|command| commands::add(&mut self.state.commands, command)));
+        all.extend(
+            of_campaigns.into_iter().filter_map(|command| commands::add(&mut self.state.commands, command)),
+        );
         for command in all {
             let is_new = command.send_record.is_none();
             let reply = match command.kind {

@@ -54,12 +54,12 @@ impl LwM2m {
 }
 
 impl Lwm2mSession<'_> {
-    /// `description` is empty unless the session has read it, after a registration or on request. Returns the command of a
-    /// campaign, if one is due.
+    /// `description` is empty unless the session has read it, after a registration or on request. Returns the commands of
+    /// campaigns that are due.
     pub(super) async fn apply_presets(
         &mut self,
         description: &[Object],
-    ) -> Result<Option<OpenCommand>, SessionError> {
+    ) -> Result<Vec<OpenCommand>, SessionError> {
         let results = &self.server.results;
         let device = self.device;
         let checks_drift =
@@ -94,7 +94,7 @@ impl Lwm2mSession<'_> {
         if checks_drift {
             device.contact.lock().checked_at = Instant::now();
         }
-        Ok(round.command)
+        Ok(round.commands.into())
     }
 
     async fn write_differing(&mut self, values: &[(String, String)]) -> Reply<()> {

@@ -9,6 +9,7 @@ use super::{
     traced,
 };
 use crate::common::{
+    commands::is_conditional,
     trace::Trace,
     writer::{DeviceReport, Unstored},
 };
@@ -117,14 +118,20 @@ impl<'a> Lwm2mSession<'a> {
             let result = Box::pin(self.change(&change)).await?;
             self.store(Outcome::Changed(change.number, result)).await?;
         }
-        let of_campaign = self.apply_presets(&description).await?;
+        let mut of_campaigns = self.apply_presets(&description).await?;
         for addition in self.state.additions.clone() {
             Box::pin(self.add(&addition)).await?;
         }
         self.read_objects(needs.objects).await?;
         needs.objects = false;
+        if self.state.commands.iter().any(is_conditional) {
+            let entries = Box::pin(self.read_device()).await?;
+            let current = objects::of_device(&entries, &self.record.registration.endpoint, false);
+            of_campaigns
+                .extend(Box::pin(self.server.results.check_firmware(&mut self.state, &current)).await);
+        }
         // Last, because the device may restart.
-        self.run_commands(of_campaign).await
+        self.run_commands(of_campaigns).await
     }
 
     /// Stores what the session has achieved, even if it was aborted.

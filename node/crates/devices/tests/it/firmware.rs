@@ -49,6 +49,21 @@ fn firmware_is_pulled() {
 }
 
 #[test]
+fn an_update_that_is_bound_to_other_firmware_is_not_sent() {
+    with_scl(async |scl| {
+        let device = Device::registered(scl, "updated", "", |_| {}).await;
+        device.state().set("/3/0/3", "3.0");
+        let bound_to = |firmware| [("url", URL), ("banyan:ifFirmware", firmware)];
+        let results = scl.run("updated", "download", &bound_to("1.0")).await;
+        assert_eq!([&results["faultCode"], &results["firmwareChangedTo"]], ["9001", "3.0"], "{results:?}");
+        assert!(device.received(Code::PUT, PACKAGE_URI).is_empty());
+
+        scl.wait_for_success(&scl.execute("updated", "download", &bound_to("3.0")).await).await;
+        assert_eq!(device.received(Code::PUT, PACKAGE_URI), [URL]);
+    });
+}
+
+#[test]
 fn a_device_that_keeps_ending_the_observation_of_its_state_causes_no_loop() {
     with_scl(async |scl| {
         let device = Device::registered(scl, "curt", "", |_| {}).await;

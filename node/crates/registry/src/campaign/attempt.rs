@@ -177,7 +177,7 @@ pub fn sent_at(instance: &Representation) -> Option<i64> {
     Some(Timestamp::parse(execution_result(instance, "sentTime")?)?.0)
 }
 
-fn execution_result<'a>(instance: &'a Representation, name: &str) -> Option<&'a str> {
+pub(super) fn execution_result<'a>(instance: &'a Representation, name: &str) -> Option<&'a str> {
     let mut results = command_values::pairs(instance.get("execResult"));
     results.find(|(known, _)| *known == name).map(|(_, value)| value)
 }

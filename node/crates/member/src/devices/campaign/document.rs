@@ -6,7 +6,7 @@ use super::{
 };
 use banyan_model::{Representation, value::Element};
 use banyan_registry::campaign::{
-    elements::{parameters, text},
+    elements::{parameters, text, texts},
     stages::End,
 };
 
@@ -24,6 +24,8 @@ pub(super) struct Progress {
     pub(super) selection: Selection,
     failures: Vec<Failure>,
     skips: Vec<Failure>,
+    /// The addresses of the last devices that were not reached.
+    unreached: Vec<String>,
 }
 
 /// A member that failed or was skipped.
@@ -44,13 +46,21 @@ impl Progress {
         self.skips.truncate(FAILURES_MAX);
     }
 
-    /// Returns the `why` of a campaign that is not blocked: the last skipped member once the campaign has ended,
-    /// otherwise an empty string.
+    pub(super) fn add_unreached(&mut self, device: String) {
+        self.unreached.insert(0, device);
+        self.unreached.truncate(FAILURES_MAX);
+    }
+
+    /// Returns the `why` of a campaign that is not blocked: once it has ended, the members that it has left out.
     pub(super) fn remark(&self) -> String {
-        match self.skips.first().filter(|_| self.plan.end.is_some()) {
-            Some(Failure { device, why }) => format!("{} skipped, last {device}: {why}", self.plan.skipped),
-            None => String::new(),
-        }
+        let plan::Progress { devices, unreached, skipped, end, .. } = self.plan;
+        let incomplete = (end == Some(End::Finished) && unreached > 0).then(|| {
+            format!("{unreached} of {devices} devices were not reached, so they need another campaign")
+        });
+        let last_skip = self.skips.first().filter(|_| end.is_some());
+        let skip =
+            last_skip.map(|Failure { device, why }| format!("{skipped} skipped, last {device}: {why}"));
+        incomplete.into_iter().chain(skip).collect::<Vec<_>>().join("; ")
     }
 
     pub(super) fn to_representation(&self) -> Representation {
@@ -98,7 +108,8 @@ impl Progress {
             ("names", names),
         ];
         let texts = texts.into_iter().filter(|(_, text)| !text.is_empty());
-        parameters(counts.chain(texts).chain(failures).chain(skips))
+        let unreached = self.unreached.iter().map(|device| ("unreachedDevice", device.clone()));
+        parameters(counts.chain(texts).chain(failures).chain(skips).chain(unreached))
     }
 }
 
@@ -147,6 +158,7 @@ pub(super) fn progress(representation: &Representation) -> Progress {
         has_roster: text(elements, "roster").is_some(),
         failures: elements.iter().filter(|element| element.name == "failure").filter_map(failure).collect(),
         skips: elements.iter().filter(|element| element.name == "skip").filter_map(failure).collect(),
+        unreached: texts(elements, "unreachedDevice").map(str::to_owned).collect(),
     }
 }
 
@@ -177,6 +189,7 @@ mod tests {
             names: [(3, "a b".to_owned()), (5, "7".to_owned())].into(),
         };
         written.add_skip(Failure { device: "a".to_owned(), why: "it was deleted".to_owned() });
+        written.add_unreached("b".to_owned());
         for device in 0..30 {
             written.add_failure(Failure { device: device.to_string(), why: "9010: gone".to_owned() });
         }

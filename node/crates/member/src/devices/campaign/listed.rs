@@ -1,21 +1,22 @@
 //! Drives a campaign that works through a list of devices: it executes the mgmtCmd of the next devices, and polls the running commands.
 //!
 //! Invariants: a device is recorded in `progress` before its command is executed, and a retry by the next leader uses the same request
-//! id, so no device receives a command twice in one attempt; the cost of a step depends on the number of running commands, not on the
-//! group size; the turn of a device that never responds also ends.
+//! id, so no device receives a command twice in one attempt; a step reads the running commands, and the group at most once;
+//! the turn of a device that never responds also ends.
 
 use super::{
     CONCURRENCY_MAX, Driver, Status,
     document::{self, Failure},
     plan::{Run, TurnEnd},
-    roster, selection,
+    roster,
     turn::{Turn, TurnState},
 };
 use crate::clock;
 use banyan_model::{Path, ResourceType, group};
 use banyan_registry::campaign::{Settings, State};
-use futures_util::{StreamExt, TryStreamExt, stream};
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use futures_util::{StreamExt, stream};
+use std::collections::{BTreeMap, BTreeSet};
+use tokio::sync::OnceCell;
 
 /// Runs one step. `before` is the stored progress.
 pub(super) async fn step(driver: &Driver, before: Option<document::Progress>) -> Status {
@@ -78,7 +79,7 @@ impl Driver {
     }
 
     /// Returns the current members of the campaign's group.
-    async fn members(&self, campaign: &Settings) -> Result<Vec<String>, String> {
+    pub(super) async fn members(&self, campaign: &Settings) -> Result<Vec<String>, String> {
         match self.retrieve(&campaign.group).await {
             Ok(group) if group.resource_type == ResourceType::Group => Ok(group::members(&group).to_vec()),
             _ => Err(format!("{} is not a group that the campaign's creator may read", campaign.group)),
@@ -93,19 +94,15 @@ impl Driver {
         progress: &mut document::Progress,
     ) -> Result<BTreeSet<usize>, String> {
         let running = progress.plan.running.clone();
-        let (roster, excluded) = &self.members_of_turns(campaign, progress).await?;
+        let roster = &self.members_of_turns(campaign, progress)?;
+        let group = &OnceCell::new();
         let is_closed =
             progress.plan.is_closed(&campaign.order, campaign.state == State::Paused, clock::now().0);
         let turns = stream::iter(running).map(|run| async move {
             let member = roster.get(&run.device).map_or("", String::as_str);
-            let turn = Turn { driver: self, campaign, member, run: &run };
-            let state = if member.is_empty() || excluded.contains(&run.device) {
-                let is_group = campaign.conditions.is_none();
-                TurnState::Skipped(if is_group {
-                    "no longer a member of the group"
-                } else {
-                    "blocked, or no longer selected"
-                })
+            let turn = Turn { driver: self, campaign, member, run: &run, group };
+            let state = if member.is_empty() {
+                TurnState::Skipped("not in the campaign's list of devices".to_owned())
             } else if run.instance.is_empty() {
                 turn.execute().await
             } else {
@@ -115,6 +112,7 @@ impl Driver {
         });
         let turns: Vec<(Run, TurnState)> = turns.buffer_unordered(CONCURRENCY_MAX).collect().await;
         let mut offline = BTreeSet::new();
+        let mut blocked = None;
         for (Run { device, .. }, state) in turns {
             let report = |why| Failure { device: roster.get(&device).cloned().unwrap_or_default(), why };
             match state {
@@ -125,56 +123,40 @@ impl Driver {
                         run.instance = instance;
                     }
                 }
-                TurnState::Ended(end) => progress.plan.ended(device, end, &campaign.order),
+                TurnState::Ended(end) => {
+                    let unreached = progress.plan.unreached;
+                    progress.plan.ended(device, end, &campaign.order);
+                    if progress.plan.unreached > unreached {
+                        progress.add_unreached(roster.get(&device).cloned().unwrap_or_default());
+                    }
+                }
+                TurnState::Blocked(why) => blocked = Some(why),
                 TurnState::Failed(why) => {
                     progress.add_failure(report(why));
                     progress.plan.ended(device, TurnEnd::Failed, &campaign.order);
                 }
                 TurnState::Skipped(why) => {
-                    progress.add_skip(report(why.to_owned()));
+                    progress.add_skip(report(why));
                     progress.plan.ended(device, TurnEnd::Skipped, &campaign.order);
                 }
             }
         }
-        Ok(offline)
+        blocked.map_or(Ok(offline), Err)
     }
 
-    /// Returns the address of each device that has its turn, and the devices that must not receive the command after all.
-    async fn members_of_turns(
+    /// Returns the address of each device that has its turn.
+    fn members_of_turns(
         &self,
         campaign: &Settings,
         progress: &document::Progress,
-    ) -> Result<(BTreeMap<usize, String>, BTreeSet<usize>), String> {
-        let running = progress.plan.running.iter();
-        let waiting: Vec<usize> =
-            running.clone().filter(|run| run.instance.is_empty()).map(|run| run.device).collect();
-        let Some(conditions) = &campaign.conditions else {
-            let roster = roster::members(&self.shard, &self.path, running.map(|run| run.device))
-                .map_err(|error| format!("failed to read the campaign's device list: {error}"))?;
-            let in_group: HashSet<String> = if waiting.is_empty() {
-                HashSet::new()
-            } else {
-                self.members(campaign).await?.into_iter().collect()
-            };
-            let has_left =
-                |device: &usize| roster.get(device).is_none_or(|member| !in_group.contains(member));
-            let excluded = waiting.into_iter().filter(has_left).collect();
-            return Ok((roster, excluded));
-        };
+    ) -> Result<BTreeMap<usize, String>, String> {
+        let running = progress.plan.running.iter().map(|run| run.device);
+        if campaign.conditions.is_none() {
+            return roster::members(&self.shard, &self.path, running)
+                .map_err(|error| format!("failed to read the campaign's device list: {error}"));
+        }
         let names = &progress.selection.names;
-        let registry = &self.router.registry();
-        let check = |device: usize| async move {
-            let name = names.get(&device).map_or("", String::as_str);
-            selection::matches(registry, conditions, name).await.map(|matches| (!matches).then_some(device))
-        };
-        let excluded: Vec<Option<usize>> = stream::iter(waiting)
-            .map(check)
-            .buffer_unordered(CONCURRENCY_MAX)
-            .try_collect()
-            .await
-            .map_err(|error| format!("failed to read a device's record: {error}"))?;
         let address = |name: &str| self.shard.scl().address(&Path::scl_base().child("scls").child(name));
-        let roster = running.filter_map(|run| Some((run.device, address(names.get(&run.device)?)))).collect();
-        Ok((roster, excluded.into_iter().flatten().collect()))
+        Ok(running.filter_map(|device| Some((device, address(names.get(&device)?)))).collect())
     }
 }

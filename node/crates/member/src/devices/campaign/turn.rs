@@ -3,6 +3,7 @@
 use super::{
     Driver, REQUEST_TIMEOUT,
     plan::{Run, TurnEnd},
+    selection,
 };
 use crate::{
     clock,
@@ -13,15 +14,18 @@ use banyan_model::{
     Body, Method, Representation, RequestId, ResourceType, ResponsePrimitive, StatusCode, command_values,
     query::DEVICE_INFO,
 };
-use banyan_proto::v1::DeviceRecord;
+use banyan_proto::{release::LaterFeature, v1::DeviceRecord};
 use banyan_registry::{
+    Selector,
     campaign::{
         Settings,
         attempt::{self, VERSION_MS},
+        condition,
     },
     device, values,
 };
-use std::time::Instant;
+use std::{collections::HashSet, time::Instant};
+use tokio::sync::OnceCell;
 use xxhash_rust::xxh3::xxh3_64;
 
 const MINUTE_MS: i64 = 60_000;
@@ -38,6 +42,8 @@ pub(super) struct Turn<'a> {
     pub(super) campaign: &'a Settings,
     pub(super) member: &'a str,
     pub(super) run: &'a Run,
+    /// The current members of the campaign's group. The first turn of a step that needs them reads them.
+    pub(super) group: &'a OnceCell<Result<HashSet<String>, String>>,
 }
 
 /// The state of a turn.
@@ -52,22 +58,32 @@ pub(super) enum TurnState {
     /// The command failed for this reason.
     Failed(String),
     /// The campaign cannot use the member for this reason.
-    Skipped(&'static str),
+    Skipped(String),
+    /// The campaign cannot continue for this reason.
+    Blocked(String),
 }
 
 impl Turn<'_> {
-    /// Executes the command, unless the device already runs the target version.
+    /// Executes the command, unless the campaign no longer has the device, or the device already runs the target version.
     pub(super) async fn execute(&self) -> TurnState {
         let Turn { driver, campaign, run, .. } = self;
         if clock::now().0.saturating_sub(run.since) > REMEMBERED_MS {
             return TurnState::Failed("outcome unknown: the command may have been executed".to_owned());
         }
-        if let Some(version) = &campaign.version {
+        // The command is bound to this version, so it must not be newer than the one that the selector sees.
+        let mut current = None;
+        if depends_on_firmware(campaign) {
             match self.device_info().await {
-                Ok(info) if runs_version(&info, version) => return TurnState::Ended(TurnEnd::UpToDate),
+                Ok(info) => current = firmware(&info),
                 Err(response) if is_transient(response.status) => return TurnState::Pending,
-                _ => {}
+                Err(_) => {}
             }
+        }
+        if let Some(excluded) = self.check_membership().await {
+            return excluded;
+        }
+        if current.is_some() && current == campaign.version {
+            return TurnState::Ended(TurnEnd::UpToDate);
         }
         let created = driver.stored.representation.datetime("creationTime").unwrap_or_default().0;
         // Each turn of a device has its own request id.
@@ -76,7 +92,7 @@ impl Turn<'_> {
         let number = run.device % DEVICES_IN_SESSION + 1;
         let id =
             RequestId { session: xxh3_64(key.as_bytes()).max(1), sequence: number as u64, acked_below: 0 };
-        let body = match self.arguments().await {
+        let body = match self.arguments(current).await {
             Ok(body) => body,
             Err(RegistryFailure::Shard(_)) => return TurnState::Pending,
             Err(RegistryFailure::Rejected(why)) => return TurnState::Failed(why),
@@ -90,7 +106,8 @@ impl Turn<'_> {
         }
     }
 
-    /// Reads the execInstance. If `is_closed`, a command that the device has not fetched yet is withdrawn.
+    /// Reads the execInstance. A command that the device has not fetched yet is withdrawn if `is_closed`, or if the campaign no
+    /// longer has the device.
     pub(super) async fn observe(&self, is_closed: bool) -> TurnState {
         let target = format!("{}/execInstances/{}", self.command(), self.run.instance);
         let instance = match self.driver.retrieve(&target).await {
@@ -101,15 +118,58 @@ impl Turn<'_> {
         let elapsed = clock::now().0.saturating_sub(attempt::sent_at(&instance).unwrap_or(self.run.since));
         let is_late = elapsed >= self.campaign.order.timeout_ms();
         match (instance.text("execStatus") == Some("FINISHED"), attempt::is_sent(&instance)) {
+            (true, _) if let Some(changed) = condition::changed_firmware(&instance) => {
+                if self.campaign.version.as_deref() == Some(changed) {
+                    TurnState::Ended(TurnEnd::UpToDate)
+                } else {
+                    TurnState::Skipped(format!(
+                        "its firmware changed to {changed:?} while the command was queued"
+                    ))
+                }
+            }
             (true, _) => match attempt::fault(&instance) {
                 Some(fault) => TurnState::Failed(fault),
                 None => self.verify(&instance, is_late).await,
             },
             (false, true) if is_late => TurnState::Failed(attempt::no_result(minutes)),
-            (false, false) if is_late => self.withdraw(&target, TurnEnd::Unreached).await,
-            (false, false) if is_closed => self.withdraw(&target, TurnEnd::TakenBack).await,
-            (false, false) if elapsed >= FETCH_MS => TurnState::Offline,
-            (false, _) => TurnState::Pending,
+            (false, false) if is_late => self.withdraw(&target, TurnState::Ended(TurnEnd::Unreached)).await,
+            (false, false) if is_closed => self.withdraw(&target, TurnState::Ended(TurnEnd::TakenBack)).await,
+            (false, false) => match self.check_membership().await {
+                Some(skipped @ TurnState::Skipped(_)) => self.withdraw(&target, skipped).await,
+                Some(blocked) => blocked,
+                None if elapsed >= FETCH_MS => TurnState::Offline,
+                None => TurnState::Pending,
+            },
+            (false, true) => TurnState::Pending,
+        }
+    }
+
+    /// Returns `None` if the member is still in the group, or still matches the selector.
+    async fn check_membership(&self) -> Option<TurnState> {
+        let Turn { driver, campaign, member, .. } = *self;
+        let (is_included, why) = match &campaign.conditions {
+            Some(conditions) => {
+                let path = driver.shard.scl().local_path(member);
+                let name = path.as_ref().and_then(device::name_at).unwrap_or_default();
+                let matches = selection::matches(&driver.router.registry(), conditions, name).await;
+                (
+                    matches.map_err(|error| format!("failed to read a device's record: {error}")),
+                    "blocked, or no longer selected",
+                )
+            }
+            None => {
+                let read = || async { driver.members(campaign).await.map(HashSet::from_iter) };
+                let members = self.group.get_or_init(read).await.as_ref();
+                (
+                    members.map(|members| members.contains(member)).map_err(String::clone),
+                    "no longer a member of the group",
+                )
+            }
+        };
+        match is_included {
+            Ok(true) => None,
+            Ok(false) => Some(TurnState::Skipped(why.to_owned())),
+            Err(error) => Some(TurnState::Blocked(error)),
         }
     }
 
@@ -149,17 +209,17 @@ impl Turn<'_> {
                 Err(response) if is_transient(response.status) => TurnState::Pending,
                 _ => failure,
             },
-            Ok(_) => TurnState::Skipped("not a device"),
+            Ok(_) => TurnState::Skipped("not a device".to_owned()),
             Err(response) if is_transient(response.status) => TurnState::Pending,
-            Err(_) => TurnState::Skipped("deleted, or not readable by the campaign's creator"),
+            Err(_) => TurnState::Skipped("deleted, or not readable by the campaign's creator".to_owned()),
         }
     }
 
     /// Cancels a command that the device has not fetched. If the device fetches it at that moment, the turn continues.
-    async fn withdraw(&self, instance: &str, end: TurnEnd) -> TurnState {
+    async fn withdraw(&self, instance: &str, end: TurnState) -> TurnState {
         let target = format!("{instance}/execDisable");
         match self.driver.ask(Method::Execute, &target, RequestId::default(), Body::None).await.body {
-            Body::Representation(instance) if !attempt::is_sent(&instance) => TurnState::Ended(end),
+            Body::Representation(instance) if !attempt::is_sent(&instance) => end,
             _ => TurnState::Pending,
         }
     }
@@ -178,14 +238,18 @@ impl Turn<'_> {
         owner.map_or(self.member, |(device, _)| device)
     }
 
-    /// Returns the body of the EXECUTE. A secret stays encrypted if an edge sends the command, and not a reader of the execInstance.
-    async fn arguments(&self) -> Result<Body, RegistryFailure> {
+    /// Returns the body of the EXECUTE, which binds the command to the device's current firmware if that is given. A secret stays
+    /// encrypted if an edge sends the command.
+    async fn arguments(&self, firmware: Option<String>) -> Result<Body, RegistryFailure> {
         let Driver { router, shard, stored, .. } = self.driver;
         let arguments = &self.campaign.arguments;
-        if arguments.is_empty() {
+        let path = shard.scl().local_path(self.device());
+        // Another SCL, or a node of release 0.4.0, would pass the condition on to the device.
+        let firmware =
+            firmware.filter(|_| path.is_some() && shard.group().uses_later(LaterFeature::FleetOperations));
+        if arguments.is_empty() && firmware.is_none() {
             return Ok(Body::None);
         }
-        let path = shard.scl().local_path(self.device());
         let mut name = path.as_ref().and_then(device::name_at).filter(|_| has_sealed(arguments));
         if let (Some(path), Some(wanted)) = (&path, name) {
             let view = router
@@ -198,14 +262,23 @@ impl Turn<'_> {
                 view.and_then(|view| Some(DeviceRecord { contact_ms: view.contact_ms, ..view.record? }));
             name = name.filter(|_| record.is_some_and(|record| is_served_by_edge(path, &record)));
         }
-        let arguments =
+        let mut arguments =
             router.reseal(arguments, &stored.creator, name, Instant::now() + REQUEST_TIMEOUT).await?;
+        arguments.extend(firmware.map(condition::argument));
         Ok(Body::Attribute { name: "execReqArgs".to_owned(), value: command_values::arguments(arguments) })
     }
 
     async fn device_info(&self) -> Result<Representation, Box<ResponsePrimitive>> {
         self.driver.retrieve(&format!("{}/mgmtObjs/{DEVICE_INFO}", self.device())).await
     }
+}
+
+/// Returns true if a device's firmware decides whether it gets the command.
+fn depends_on_firmware(campaign: &Settings) -> bool {
+    let selector =
+        campaign.conditions.as_deref().and_then(|conditions| Selector::parse_stored(conditions).ok());
+    campaign.version.is_some()
+        || selector.is_some_and(|selector| selector.keys().any(|key| key == "firmware"))
 }
 
 /// Returns the fact `firmware`, as the registry has it.

@@ -11,8 +11,8 @@ use crate::{
 };
 use banyan_model::{
     Body, Method, Path, RequestPrimitive, Value, command_values,
+    internal::argument_texts,
     query::{DeviceState, OpenCommand},
-    value::Element,
 };
 use banyan_proto::{release::LaterFeature, v1};
 use banyan_registry::{
@@ -32,28 +32,15 @@ pub(crate) fn has_sealed(arguments: &[(String, String)]) -> bool {
 
 /// Returns true if a command of a device has a sealed argument.
 pub(in crate::request) fn has_sealed_arguments(state: &DeviceState) -> bool {
-    let mut arguments = state
-        .commands
-        .iter()
-        .flat_map(|command| command_values::pairs(command.representation.get(ARGUMENTS)));
-    arguments.any(|(name, text)| is_sealed(name, text))
+    state.commands.iter().any(is_sealed_command)
+}
+
+fn is_sealed_command(command: &OpenCommand) -> bool {
+    command_values::pairs(command.representation.get(ARGUMENTS)).any(|(name, text)| is_sealed(name, text))
 }
 
 fn is_sealed(name: &str, text: &str) -> bool {
     text.starts_with(SEALED_PREFIX) && values::is_secret(name)
-}
-
-/// Returns the names and the texts in execReqArgs, so that a text can be replaced without touching the other values.
-fn texts_mut(arguments: &mut Value) -> impl Iterator<Item = (String, &mut String)> {
-    let items = if let Value::Struct(list) = arguments { list.fields.as_mut_slice() } else { &mut [] };
-    items.iter_mut().filter_map(|(_, item)| {
-        let Value::Struct(item) = item else { return None };
-        let name = item.text("name")?.to_owned();
-        match item.fields.iter_mut().find(|(field, _)| *field == "value")? {
-            (_, Value::Any(Element { text, .. }) | Value::Text(text)) => Some((name, text)),
-            _ => None,
-        }
-    })
 }
 
 /// Returns true if a request writes a campaign, or executes a command of an scl, with a secret argument in plain text.
@@ -69,7 +56,7 @@ fn has_plain_secret(request: &RequestPrimitive) -> bool {
     }
 }
 
-/// Returns true if an edge sends the commands of the scl at a path. Any other scl, such as a gateway, reads them itself.
+/// Returns true if an edge sends the commands below the scl at a path. A gateway executes only the commands in its own tree.
 pub(crate) fn is_served_by_edge(scl: &Path, record: &v1::DeviceRecord) -> bool {
     !record.is_deleted
         && Protocol::stored(&record.protocol).is_managed()
@@ -146,7 +133,7 @@ impl RequestRouter {
         let Some(device) = managed_device(open)? else { return Ok(()) };
         let secrets = self.device_secrets(open.deadline).await?;
         let Body::Attribute { value, .. } = &mut open.request.body else { return Ok(()) };
-        for (_, text) in texts_mut(value).filter(|(name, text)| is_plain_secret(name, text)) {
+        for (_, text) in argument_texts(value).filter(|(name, text)| is_plain_secret(name, text)) {
             *text = seal(secrets, &for_device(&device), text)?;
         }
         Ok(())
@@ -206,15 +193,13 @@ impl RequestRouter {
     }
 
     async fn open_command(&self, command: &mut OpenCommand, deadline: Instant) -> Result<(), Failure> {
-        let (Some(device), Some(mut arguments)) =
-            (command.path.segments().get(1), command.representation.get(ARGUMENTS).cloned())
-        else {
+        let sealed = command.representation.get(ARGUMENTS).filter(|_| is_sealed_command(command));
+        let (Some(device), Some(mut arguments)) = (command.path.segments().get(1), sealed.cloned()) else {
             return Ok(());
         };
-        for (name, text) in texts_mut(&mut arguments) {
-            if is_sealed(&name, text) {
-                *text = open(self.device_secrets(deadline).await?, &for_device(device), &name, text)?;
-            }
+        let secrets = self.device_secrets(deadline).await?;
+        for (name, text) in argument_texts(&mut arguments).filter(|(name, text)| is_sealed(name, text)) {
+            *text = open(secrets, &for_device(device), &name, text)?;
         }
         command.representation.set(ARGUMENTS, arguments);
         Ok(())
@@ -224,26 +209,6 @@ impl RequestRouter {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use banyan_model::value::struct_of;
-
-    #[test]
-    fn replacing_a_text_keeps_the_structure_of_the_other_arguments() {
-        let arguments = |password: &str| {
-            let child = Element { name: "day".to_owned(), text: "Monday".to_owned(), ..Element::default() };
-            let window = Value::Any(Element { children: vec![child], ..Element::default() });
-            let items =
-                [("window", window), ("password", Value::Text(password.to_owned()))].map(|(name, value)| {
-                    let fields = vec![("name", Value::Text(name.to_owned())), ("value", value)];
-                    ("execReqArg", struct_of("ExecReqArg", fields))
-                });
-            struct_of("ExecReqArgsList", items.into())
-        };
-        let mut changed = arguments("plain");
-        for (_, text) in texts_mut(&mut changed).filter(|(name, text)| is_plain_secret(name, text)) {
-            *text = "sealed".to_owned();
-        }
-        assert_eq!(changed, arguments("sealed"));
-    }
 
     #[test]
     fn a_gateway_is_not_served_by_an_edge_even_if_an_application_has_its_name() {

@@ -3,7 +3,7 @@
 use super::{Write, quota};
 use crate::{
     Body, Execution, Operation, Path, Refusal, Representation, ResourceType, StatusCode, Value,
-    admit::Target, value::Struct,
+    admit::Target, command_values, internal::IF_FIRMWARE, value::Struct,
 };
 
 const ARGUMENTS: &str = "execReqArgs";
@@ -46,12 +46,14 @@ impl Write<'_> {
             representation.set("accessRightID", Value::Text(right.to_owned()));
         }
         representation.set("execStatus", Value::Text("INITIATED".into()));
-        let nothing = Struct { name: "ExecResultList", fields: Vec::new() };
-        representation.set("execResult", Value::Struct(nothing));
+        let mut arguments = override_arguments(defaults, sent).map(Value::Struct);
+        let firmware = arguments.as_mut().and_then(|arguments| command_values::take(arguments, IF_FIRMWARE));
+        let condition = firmware.map(|firmware| (IF_FIRMWARE.to_owned(), firmware));
+        representation.set("execResult", command_values::results(condition));
         let cancel = self.scl.address(&path.child("execDisable"));
         representation.set("execDisable", Value::Text(cancel));
-        if let Some(arguments) = override_arguments(defaults, sent) {
-            representation.set(ARGUMENTS, Value::Struct(arguments));
+        if let Some(arguments) = arguments {
+            representation.set(ARGUMENTS, arguments);
         }
         quota::lists(self.policy, &representation)?;
         Ok(Execution::Command { path, representation })
