@@ -131,6 +131,8 @@ test("a large campaign shows its progress and why it stopped", async ({ page }) 
   await expect(status).toContainText("The next stage starts when the first 1,200 devices have finished. The command is only sent during 01:00-05:00 UTC.");
   await expect(page.getByRole("row", { name: /box-19/ })).toContainText("the device cannot reach the file server");
   await pictures(page, "campaign");
+  await told({ ...numbers, begun: "12000", succeeded: "11990", unreached: "8", end: "finished" });
+  await expect(status).toContainText("Incomplete: 11,990 of 12,000 devices succeeded. Start another campaign for the 8 devices that it did not reach.");
   await told({ ...numbers, failed: "97", end: "stopped" });
   await expect(status).toContainText("Stopped: 97 of 1,200 devices failed.");
   await expect(page.getByRole("button", { name: "Resume" })).toHaveCount(0);

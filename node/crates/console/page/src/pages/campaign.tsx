@@ -142,18 +142,20 @@ function member(uri: string, scl: View["scl"]) {
 }
 
 /** Returns the state of a campaign as one word. */
-export function state(campaign: Attributes, { end, why }: Progress): string {
+export function state(campaign: Attributes, { end, unreached, why }: Progress): string {
+  if (end === "finished" && unreached > 0) return "incomplete";
   return end || (why ? "stuck" : element(campaign, "state") || "running");
 }
 
 /** Shows the campaign's outcome, or why it is not progressing. */
 function Standing({ campaign, progress }: { campaign: Attributes; progress: Progress }) {
-  const { devices, succeeded, failed, running, why } = progress;
+  const { devices, succeeded, failed, unreached, running, why } = progress;
   const [stage, window] = [stageEnd(progress, element(campaign, "stages")), element(campaign, "window")];
   const waits = running > 0 && succeeded + failed + running === stage && stage < devices;
   const now = state(campaign, progress);
   const [kind, text] = {
     finished: [failed ? "" : "good", `Finished: ${count(succeeded)} of ${many(devices, "device")} succeeded.`],
+    incomplete: ["bad", `Incomplete: ${count(succeeded)} of ${many(devices, "device")} succeeded. Start another campaign for the ${many(unreached, "device")} that it did not reach.`],
     stopped: ["bad", `Stopped: ${count(failed)} of ${many(succeeded + failed, "device")} failed. The remaining devices will not receive the command${progress.pending === undefined ? "" : " until you resume or retry the campaign with banyan ctl"}.`],
     stuck: ["bad", `Stuck: ${why}.`],
     paused: ["", "Paused: no more devices will receive the command."],

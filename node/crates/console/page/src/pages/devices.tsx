@@ -87,6 +87,6 @@ function Campaigns({ within, as, scl }: { within: string; as: string; scl: View[
   );
 }
 
-const signs: Record<string, string> = { running: "moving", paused: "asleep", finished: "awake", stopped: "silent", stuck: "silent" };
+const signs: Record<string, string> = { running: "moving", paused: "asleep", finished: "awake", incomplete: "silent", stopped: "silent", stuck: "silent" };
 
 const State = ({ of }: { of: string }) => <span class={`state ${signs[of]}`}>{of}</span>;
