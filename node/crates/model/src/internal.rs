@@ -109,9 +109,8 @@ pub fn mark_readings_type(instance: &mut crate::Representation, readings_type: S
 /// Marks a flexContainer whose `cs` includes the names of its attributes. Release 0.4.0 cannot read a record that has it.
 pub const SIZE_HAS_NAMES: &str = crate::onem2m::generic::SIZE_HAS_NAMES;
 
-/// The argument of an EXECUTE that names the firmware version which the device must run when the command is sent. The execInstance
-/// has it as a result instead, because an edge of release 0.4.0 rejects an unknown argument.
-pub const IF_FIRMWARE: &str = "banyan:ifFirmware";
+/// Name of the argument, and of the result, that binds a command to a firmware version.
+pub const IF_FIRMWARE: &str = crate::execute::IF_FIRMWARE;
 
 /// Returns the names and the texts in execReqArgs, so that a text can be replaced without touching the other values.
 pub fn argument_texts(arguments: &mut crate::Value) -> impl Iterator<Item = (String, &mut String)> {

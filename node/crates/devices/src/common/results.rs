@@ -62,8 +62,11 @@ impl ResultRecorder {
         let conditional: Vec<OpenCommand> =
             state.commands.extract_if(.., |command| commands::is_conditional(command)).collect();
         let mut due = Vec::new();
+        if conditional.is_empty() {
+            return due;
+        }
+        let facts = facts_in(description);
         for mut command in conditional {
-            let facts = facts_in(description);
             let Some(firmware) = values::get(&facts, "firmware") else {
                 warn!(command = %command.path, "held back a command: the device has not reported its firmware version");
                 continue;

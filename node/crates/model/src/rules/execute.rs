@@ -12,6 +12,9 @@ use crate::{
 
 /// Name of the argument that holds the action's address, in a command that an action started.
 pub const ACTION: &str = "action";
+/// Name of the argument that holds the firmware version which the device must run when the command is sent. The execInstance has it
+/// as a result instead, because an edge of release 0.4.0 rejects an unknown argument.
+pub(crate) const IF_FIRMWARE: &str = "banyan:ifFirmware";
 
 /// Returns true if EXECUTE exists on an attribute.
 pub fn is_executable(of: ResourceType, attribute: &AttributeDef) -> bool {

@@ -6,6 +6,8 @@ use banyan_model::{
     Body, Command, Content, Entity, Method, Operation, Path, Representation, RequestId, ResourceType,
     StatusCode, Timestamp, Value,
     apply::apply,
+    command_values,
+    internal::IF_FIRMWARE,
     key::Key,
     record::Record,
     value::{ContentForm, Struct},
@@ -193,7 +195,8 @@ fn a_command_runs_once_for_each_execute_until_it_is_cancelled() {
 
     let first = world.send(Method::Execute, &path("scls/mgmtObjs/c/execEnable"), Body::None);
     assert_eq!(first.status, StatusCode::Accepted, "{}", first.info);
-    let sent = Body::Attribute { name: "execReqArgs".into(), value: arguments(&[argument("url", "new")]) };
+    let value = arguments(&[argument("url", "new"), argument(IF_FIRMWARE, "1.0")]);
+    let sent = Body::Attribute { name: "execReqArgs".into(), value };
     let second = world.send(Method::Execute, &path("scls/mgmtObjs/c"), sent.clone());
     let at = |uri: &Option<String>| path(uri.as_deref().unwrap().strip_prefix("/m2m").unwrap());
     let first = at(&first.resource_uri);
@@ -208,6 +211,7 @@ fn a_command_runs_once_for_each_execute_until_it_is_cancelled() {
     let shown = world.shown(&second);
     assert_eq!(shown.text("execStatus"), Some("INITIATED"));
     assert_eq!(shown.get("execReqArgs"), None);
+    assert_eq!(command_values::pairs(shown.get("execResult")).collect::<Vec<_>>(), [(IF_FIRMWARE, "1.0")]);
 
     let cancel = first.child("execDisable");
     assert_eq!(world.send(Method::Execute, &first, Body::None).status, StatusCode::MethodNotAllowed);

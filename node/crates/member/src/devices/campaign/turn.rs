@@ -67,12 +67,10 @@ impl Turn<'_> {
     /// Executes the command, unless the campaign no longer has the device, or the device already runs the target version.
     pub(super) async fn execute(&self) -> TurnState {
         let Turn { driver, campaign, run, .. } = self;
-        if clock::now().0.saturating_sub(run.since) > REMEMBERED_MS {
-            return TurnState::Failed("outcome unknown: the command may have been executed".to_owned());
-        }
-        // The command is bound to this version, so it must not be newer than the one that the selector sees.
+        let is_forgotten = clock::now().0.saturating_sub(run.since) > REMEMBERED_MS;
+        // Read before the selector is checked, so that the command is never bound to a version that the selector has not seen.
         let mut current = None;
-        if depends_on_firmware(campaign) {
+        if !is_forgotten && depends_on_firmware(campaign) {
             match self.device_info().await {
                 Ok(info) => current = firmware(&info),
                 Err(response) if is_transient(response.status) => return TurnState::Pending,
@@ -81,6 +79,9 @@ impl Turn<'_> {
         }
         if let Some(excluded) = self.check_membership().await {
             return excluded;
+        }
+        if is_forgotten {
+            return TurnState::Failed("outcome unknown: the command may have been executed".to_owned());
         }
         if current.is_some() && current == campaign.version {
             return TurnState::Ended(TurnEnd::UpToDate);

@@ -3,7 +3,7 @@
 use super::{Write, quota};
 use crate::{
     Body, Execution, Operation, Path, Refusal, Representation, ResourceType, StatusCode, Value,
-    admit::Target, command_values, internal::IF_FIRMWARE, value::Struct,
+    admit::Target, command_values, execute::IF_FIRMWARE, value::Struct,
 };
 
 const ARGUMENTS: &str = "execReqArgs";
