@@ -1,12 +1,13 @@
-"""The expiry of LwM2M registrations, and devices without a key in a trusted network."""
+"""The expiry and the order of LwM2M registrations, and devices without a key in a trusted network."""
 
+import signal
 import time
 
 from aiocoap import POST, Code
 from cluster import http, wait_for
 from device import Device
 from managed import DeviceTest
-from wire import message
+from wire import Peer, message
 
 
 class Registrations(DeviceTest):
@@ -26,6 +27,32 @@ class Registrations(DeviceTest):
         wait_for("the expiry", has_expired, 180)
         self.assertGreater(time.monotonic() - start, 93, "the grace period")
         self.assertEqual((moved.update(), silent.update()), (Code.CHANGED, Code.NOT_FOUND))
+
+    def test_a_delayed_register_does_not_replace_a_later_one(self):
+        names = [f"impatient-{number}" for number in range(20)]
+
+        def register(name):
+            peer = Peer(self, self.edge.coap)
+            request = message(POST, f"/rd?ep={name}&lt=86400&lwm2m=1.1", b"</1/0>", content_format=40)
+            peer.send(request)
+            return peer, request
+
+        # Half of the devices wait longer in their first Register, which creates their scl.
+        for name in names[::2]:
+            register(name)[0].receive()
+        self.node_program.process.send_signal(signal.SIGSTOP)
+        try:
+            for name in names:
+                register(name)
+            time.sleep(1)
+            later = [register(name) for name in names]
+            time.sleep(0.5)
+        finally:
+            self.node_program.process.send_signal(signal.SIGCONT)
+        locations = ["/".join(peer.response_to(request).opt.location_path) for peer, request in later]
+        time.sleep(1)
+        codes = [peer.exchange(message(POST, location)).code for (peer, _), location in zip(later, locations, strict=True)]
+        self.assertEqual(codes, [Code.CHANGED] * len(names))
 
     def test_a_trusted_network_needs_no_key_but_cannot_act_for_other_devices(self):
         trusting = self.another_edge(is_open=False, settings='coap.lwm2m_networks = ["127.0.0.0/8"]')

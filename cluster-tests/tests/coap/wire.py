@@ -73,6 +73,9 @@ class Peer:
 
     def exchange(self, request):
         self.send(request)
+        return self.response_to(request)
+
+    def response_to(self, request):
         while (response := self.receive()).token != request.token:
             pass
         return response

@@ -47,6 +47,9 @@ pub(super) struct Record {
     pub(super) setup: Setup,
     /// The units that the device has reported, by object instance.
     pub(super) units: Vec<([u16; 2], String)>,
+    /// When the last Register arrived at its edge; 0 if release 0.4.0 has written the record.
+    pub(super) registered_ms: i64,
+    /// When it is read, this is the last contact that the cluster knows of, which need not be the written one.
     pub(super) contact_ms: i64,
     expires_ms: i64,
     /// Empty if the resource does not exist yet.
@@ -186,6 +189,7 @@ impl Record {
             edge: u64::from_str_radix(text("edge"), 16).unwrap_or_default(),
             setup: from_json(device, text("setup")),
             units: from_json(device, text("units")),
+            registered_ms: text("registeredMs").parse().unwrap_or_default(),
             contact_ms: Timestamp::parse(text("lastContact")).map_or(0, |time| time.0),
             expires_ms: stored.datetime("expirationTime").map_or(0, |time| time.0),
             etag,
@@ -201,6 +205,7 @@ impl Record {
             ("tag", format!("{:012x}", self.tag)),
             ("revision", self.revision.to_string()),
             ("generation", self.generation.to_string()),
+            ("registeredMs", self.registered_ms.to_string()),
             ("keyless", self.is_keyless.to_string()),
             ("edge", format!("{:016x}", self.edge)),
             ("setup", to_json(&self.setup)),

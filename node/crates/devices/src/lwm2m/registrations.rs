@@ -30,6 +30,7 @@ impl LwM2m {
         link: &Link,
         entity: Option<Entity>,
     ) -> Result<Answer, Dropped> {
+        let received_ms = clock::now_ms();
         let mut registration = Registration::default();
         let query = request.texts(option::URI_QUERY);
         let parsed = registration.update(&query, &request.payload);
@@ -58,10 +59,16 @@ impl LwM2m {
         };
         for _ in 0..ATTEMPTS_MAX {
             let mut record = self.load_record(&path).await?.unwrap_or_default();
+            // The device may have given up on this Register and sent another. A time in the future is from a clock that is ahead.
+            let is_overtaken = record.registered_ms > received_ms && record.registered_ms <= clock::now_ms();
+            if is_overtaken && record.id != location(record.tag, request) {
+                return Err("a later Register of the device is already stored".to_owned().into());
+            }
             record.registration = registration.clone();
             record.generation = record.revision;
             record.setup.restart();
             record.address = None;
+            record.registered_ms = received_ms;
             record.contact_ms = clock::now_ms();
             self.adopt(&mut record, link, entity.is_none());
             record.id = location(record.tag, request);
