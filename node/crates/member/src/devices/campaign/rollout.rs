@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 
 /// Minimum time between two censuses of a campaign whose stage is not about to end.
 const CENSUS_INTERVAL: Duration = Duration::from_secs(10);
-/// That time as a multiple of the duration of the last census.
+/// That time as a multiple of the duration of a census.
 const CENSUS_FACTOR: u32 = 200;
 /// Time without a change after which steps are skipped, and the interval of the remaining ones.
 const QUIET_AFTER: Duration = Duration::from_secs(60);
@@ -50,6 +50,15 @@ struct LastCensus {
     changes: u64,
     ended_at: Instant,
     duration: Duration,
+    /// The duration of the census before, or zero.
+    previous_duration: Duration,
+}
+
+impl LastCensus {
+    /// Returns the time until the next regular census. One census that an election or an overload has slowed down does not extend it.
+    fn interval(&self) -> Duration {
+        CENSUS_INTERVAL.max(self.duration.min(self.previous_duration) * CENSUS_FACTOR)
+    }
 }
 
 /// Runs one step. `before` is the stored progress.
@@ -218,7 +227,7 @@ impl Step<'_> {
         if may_be_over && (last.changes != progress.changes || !last.result.is_settled) {
             last.ended_at.elapsed() >= last.duration
         } else {
-            last.ended_at.elapsed() >= CENSUS_INTERVAL.max(last.duration * CENSUS_FACTOR)
+            last.ended_at.elapsed() >= last.interval()
         }
     }
 
@@ -263,8 +272,13 @@ impl Step<'_> {
         }
         result.is_settled &= progress.stage_end == stage_end;
         progress.stages = stages;
-        self.memory.census =
-            Some(LastCensus { result, changes, ended_at: Instant::now(), duration: started_at.elapsed() });
+        self.memory.census = Some(LastCensus {
+            result,
+            changes,
+            ended_at: Instant::now(),
+            duration: started_at.elapsed(),
+            previous_duration: self.memory.census.map_or(Duration::ZERO, |last| last.duration),
+        });
         Ok(())
     }
 
@@ -286,4 +300,25 @@ fn counts(tally: &v1::CampaignTally) -> Counts {
     let [running, succeeded, failed, skipped] = [tally.running, tally.succeeded, tally.failed, tally.skipped]
         .map(|count| usize::try_from(count).unwrap_or_default());
     Counts { running, succeeded, failed, skipped }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_repeatedly_slow_censuses_extend_the_interval() {
+        let interval = |previous_ms, ms| {
+            let last = LastCensus {
+                result: Census { devices: 1, in_stage: 1, later: 0, is_settled: false },
+                changes: 0,
+                ended_at: Instant::now(),
+                duration: Duration::from_millis(ms),
+                previous_duration: Duration::from_millis(previous_ms),
+            };
+            last.interval().as_secs()
+        };
+        assert_eq!([interval(0, 3_000), interval(5, 3_000), interval(3_000, 5)], [10; 3]);
+        assert_eq!(interval(2_000, 3_000), 400);
+    }
 }
