@@ -1,9 +1,11 @@
-//! An operator investigates, retries and resumes a campaign whose download needs a password (docs/campaigns.md).
+//! An operator investigates, retries and resumes a campaign whose download needs a password, and upgrades during one (docs/campaigns.md).
 
 use std::fs;
+use std::ops::Range;
 use std::time::Duration;
 
 use banyan_testkit::wait::eventually;
+use cluster_tests::binaries;
 use cluster_tests::cwmp_box::{self, CwmpBox, Effect};
 use cluster_tests::fault::Signal;
 use cluster_tests::file_server::FileServer;
@@ -17,6 +19,33 @@ use crate::support::beside;
 const DEVICES: usize = 12;
 const LOGIN: &str = "sixteen-byte-key";
 const PASSWORD: &str = "firmware-Zq81-password";
+
+/// Imports `box-0`, `box-1` and so on, and returns them with their tunnel to an edge.
+async fn import(site: &Installation, count: usize) -> (Vec<CwmpBox>, Tunnel) {
+    let names: Vec<String> = (0..count).map(|number| format!("box-{number}")).collect();
+    let lines: String = names.iter().flat_map(|name| [name, ",", LOGIN, "\n"]).collect();
+    fs::write(site.path("devices.csv"), format!("name,password\n{lines}"))
+        .expect("the directory is writable");
+    site.ctl("device import devices.csv --protocol tr069");
+    let tunnel = Tunnel::open(&site.edges[0], 7547).await;
+    let device = |name: &String| {
+        let config = cwmp_box::Config {
+            serial: name.clone(),
+            user: name.clone(),
+            password: LOGIN.to_owned(),
+            ..Default::default()
+        };
+        CwmpBox::new(cwmp_box::Config { edge: tunnel.address.to_string(), ..config })
+    };
+    (names.iter().map(device).collect(), tunnel)
+}
+
+fn downloads(devices: &[CwmpBox]) -> Vec<usize> {
+    let count = |device: &CwmpBox| {
+        device.effects().iter().filter(|effect| matches!(effect, Effect::Downloaded(_))).count()
+    };
+    devices.iter().map(count).collect()
+}
 
 async fn connect(device: &CwmpBox) -> Result<(), String> {
     let mut events = vec!["2 PERIODIC".into()];
@@ -99,22 +128,7 @@ fn the_failed_devices_of_a_stopped_campaign_are_listed_and_retried() {
     beside(Duration::from_secs(400), || async {
         let mut site = Installation::init(Options::default()).await;
         site.start_cluster().await;
-        let names: Vec<String> = (0..DEVICES).map(|number| format!("box-{number}")).collect();
-        let lines: String = names.iter().flat_map(|name| [name, ",", LOGIN, "\n"]).collect();
-        fs::write(site.path("devices.csv"), format!("name,password\n{lines}"))
-            .expect("the directory is writable");
-        site.ctl("device import devices.csv --protocol tr069");
-        let tunnel = Tunnel::open(&site.edges[0], 7547).await;
-        let device = |name: &String| {
-            let config = cwmp_box::Config {
-                serial: name.clone(),
-                user: name.clone(),
-                password: LOGIN.to_owned(),
-                ..Default::default()
-            };
-            CwmpBox::new(cwmp_box::Config { edge: tunnel.address.to_string(), ..config })
-        };
-        let devices: Vec<CwmpBox> = names.iter().map(device).collect();
+        let (devices, _tunnel) = import(&site, DEVICES).await;
         let files = FileServer::start().await;
         files.protect("ada", PASSWORD);
 
@@ -162,10 +176,7 @@ fn the_failed_devices_of_a_stopped_campaign_are_listed_and_retried() {
         site.ctl("campaign retry update");
         connect_until(&site, &devices, json!({ "state": "finished", "succeeded": DEVICES, "failed": 0 }))
             .await;
-        let downloads = |device: &CwmpBox| {
-            device.effects().iter().filter(|effect| matches!(effect, Effect::Downloaded(_))).count()
-        };
-        assert_eq!(devices.iter().map(downloads).collect::<Vec<_>>(), [1; DEVICES]);
+        assert_eq!(downloads(&devices), [1; DEVICES]);
 
         let stored = site.administrator().get("/m2m/scls/mgmtObjs/update").await.expect(200);
         assert!(
@@ -187,5 +198,60 @@ fn the_failed_devices_of_a_stopped_campaign_are_listed_and_retried() {
         site.start_cluster().await;
         until_campaigns_of(&site, &devices[0], &["update succeeded"]).await;
         assert!(site.cluster_services().all(|service| !service.log().contains(PASSWORD)));
+    });
+}
+
+/// Waits until the devices with these numbers have an unsent command, or until none of them has.
+async fn until_queued(site: &Installation, numbers: Range<usize>, is_queued: bool) {
+    for number in numbers {
+        eventually(TIMEOUT, async || match ctl_json(site, &format!("device show box-{number}")) {
+            shown if shown["commands"].to_string().contains("INITIATED") == is_queued => Ok(()),
+            shown => Err(shown.to_string()),
+        })
+        .await;
+    }
+}
+
+#[test]
+#[ignore = "extended: previous-release"]
+fn a_campaign_of_release_0_4_0_continues_after_the_upgrade_and_downgrades_no_device() {
+    let Some(released) = binaries::released("0.4.0") else { return };
+    beside(Duration::from_secs(400), || async {
+        let mut site =
+            Installation::init(Options { cluster_binaries: Some(released), ..Options::default() }).await;
+        site.start_cluster().await;
+        let (devices, _tunnel) = import(&site, 3).await;
+        for device in &devices {
+            eventually(TIMEOUT, async || connect(device).await).await;
+        }
+        let files = FileServer::start().await;
+        files.put("/2.0", "2.0\n");
+        let command = format!("--command download url={}", files.url("/2.0"));
+        site.ctl(&format!(
+            "campaign start update --where firmware=1.0 --expect firmware=2.0 --stages 100 {command}"
+        ));
+        until_queued(&site, 0..3, true).await;
+        connect_until(&site, &devices[..1], json!({ "succeeded": 1 })).await;
+
+        site.ctl("campaign pause update");
+        connect_until(&site, &[], json!({ "running": 0 })).await;
+        for service in site.cluster_services() {
+            service.binaries = binaries::build().clone();
+            service.restart(Signal::Terminate).await;
+        }
+        eventually(TIMEOUT, async || match site.try_banyan("ctl feature enable fleet-operations") {
+            output if output.status.success() => Ok(()),
+            output => Err(format!("{output:?}")),
+        })
+        .await;
+        until_queued(&site, 1..3, false).await;
+        site.ctl("campaign resume update");
+        until_queued(&site, 1..3, true).await;
+
+        site.stop_cluster(Signal::Kill).await;
+        site.start_cluster().await;
+        devices[2].change("Device.DeviceInfo.SoftwareVersion", "3.0");
+        connect_until(&site, &devices, json!({ "state": "finished", "succeeded": 2, "skipped": 1 })).await;
+        assert_eq!(downloads(&devices), [1, 1, 0]);
     });
 }

@@ -45,6 +45,14 @@ async fn until_campaign(cluster: &Cluster, name: &str, expected: Value) -> Value
     .await
 }
 
+async fn until_queued(cluster: &Cluster, device: &str) {
+    eventually(TIMEOUT, async || match try_ctl(cluster, &format!("device show {device}")).await? {
+        shown if shown["commands"].to_string().contains("INITIATED") => Ok(()),
+        shown => Err(shown.to_string()),
+    })
+    .await;
+}
+
 /// Starts a campaign that installs version 2.0, and returns once every node knows its first stage.
 async fn start(cluster: &Cluster, files: &FileServer, name: &str, options: &str) {
     files.put("/firmware", "2.0\n");
@@ -102,34 +110,62 @@ fn a_campaign_waits_for_a_device_and_checks_its_version_when_it_comes() {
 fn a_campaign_with_a_list_of_devices_checks_its_selector_until_the_command_is_sent() {
     beside(LIMIT, || async {
         let cluster = cluster(config(1)).await;
-        let names = ["relabeled", "unchanged", "updated"];
+        let names = ["relabeled", "unchanged", "updated", "patched"];
         import(&cluster, "tr069", &names).await;
         let devices = names.map(|name| CwmpBox::new(tr069(&cluster, 0, name)));
         join_all(devices.iter().map(contact)).await;
         let files = FileServer::start().await;
         // With this name, it works like a campaign that release 0.4.0 has started.
         let name = "v=2";
-        let options = "--where firmware=1.0 --where hold!=yes --force --stages 100";
+        let options = "--where firmware=1.* --where hold!=yes --force --stages 100";
         let preview =
             ctl(&cluster, &format!("campaign start {name} {options} --command reboot --dry-run")).await;
         assert!(preview["warnings"].to_string().contains("choose a name without"), "{preview}");
         start(&cluster, &files, name, options).await;
         for device in names {
-            eventually(TIMEOUT, async || match try_ctl(&cluster, &format!("device show {device}")).await? {
-                shown if shown["commands"].to_string().contains("INITIATED") => Ok(()),
-                shown => Err(shown.to_string()),
-            })
-            .await;
+            until_queued(&cluster, device).await;
         }
 
-        devices[2].change("Device.DeviceInfo.SoftwareVersion", "3.0");
-        contact(&devices[2]).await;
+        for (device, firmware) in devices[2..].iter().zip(["3.0", "1.1"]) {
+            device.change("Device.DeviceInfo.SoftwareVersion", firmware);
+            contact(device).await;
+        }
         assert_eq!(downloads(&devices[2]), 0);
         ctl(&cluster, "device label relabeled hold=yes").await;
         until_campaign(&cluster, name, json!({ "skipped": 2 })).await;
+        // This device still matches, so it gets another turn.
+        until_queued(&cluster, "patched").await;
         join_all(devices.iter().map(contact)).await;
-        until_campaign(&cluster, name, json!({ "state": "finished", "succeeded": 1, "failed": 0 })).await;
-        assert_eq!(devices.each_ref().map(downloads), [0, 1, 0]);
+        until_campaign(&cluster, name, json!({ "state": "finished", "succeeded": 2, "failed": 0 })).await;
+        assert_eq!(devices.each_ref().map(downloads), [0, 1, 0, 1]);
+    });
+}
+
+#[test]
+#[ignore = "gate"]
+fn a_command_fails_with_the_reason_if_its_password_was_encrypted_for_a_campaign() {
+    beside(LIMIT, || async {
+        let cluster = cluster(config(1)).await;
+        import(&cluster, "tr069", &["box", "other"]).await;
+        let device = CwmpBox::new(tr069(&cluster, 0, "box"));
+        contact(&device).await;
+        let download = "download url=http://files.invalid/2.0";
+        ctl(&cluster, &format!("campaign start c --where name=other --command {download} password=sesame"))
+            .await;
+        let campaign = as_operator(&cluster, "GET", "/m2m/scls/mgmtObjs/c", Value::Null).await;
+        let (_, sealed) = campaign.text().split_once("password=encrypted:").expect("an encrypted password");
+        let sealed = sealed.split(['<', '"']).next().expect("a text");
+
+        ctl(&cluster, &format!("device run box {download} password=encrypted:{sealed} --no-wait")).await;
+        contact(&device).await;
+        assert!(device.transfer_passwords().is_empty());
+        let instances = "/m2m/scls/box/mgmtObjs/download/execInstances";
+        let list = as_operator(&cluster, "GET", instances, Value::Null).await;
+        let (_, name) = list.text().split_once("/download/execInstances/").expect("an execInstance");
+        let name = name.split(['<', '"']).next().expect("a name");
+        let instance = as_operator(&cluster, "GET", &format!("{instances}/{name}"), Value::Null).await;
+        let shown = instance.text();
+        assert!(shown.contains("FINISHED") && shown.contains("pass the plain value"), "{shown}");
     });
 }
 

@@ -112,6 +112,11 @@ pub const SIZE_HAS_NAMES: &str = crate::onem2m::generic::SIZE_HAS_NAMES;
 /// Name of the argument, and of the result, that binds a command to a firmware version.
 pub const IF_FIRMWARE: &str = crate::execute::IF_FIRMWARE;
 
+/// Returns true if the mgmtCmd at this path accepts [`IF_FIRMWARE`].
+pub fn is_device_command(command: &crate::Path) -> bool {
+    crate::execute::is_device_command(command)
+}
+
 /// Returns the names and the texts in execReqArgs, so that a text can be replaced without touching the other values.
 pub fn argument_texts(arguments: &mut crate::Value) -> impl Iterator<Item = (String, &mut String)> {
     crate::command_values::texts_mut(arguments)

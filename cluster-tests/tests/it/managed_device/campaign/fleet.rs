@@ -94,6 +94,13 @@ fn has_succeeded(count: usize) -> impl Fn(&str) -> bool {
     move |progress| element(progress, "succeeded") == Some(&count.to_string())
 }
 
+fn has_queued(count: usize) -> impl Fn(&str) -> bool {
+    move |progress| {
+        let running = element(progress, "running").unwrap_or_default();
+        running.split_whitespace().filter(|run| !run.ends_with(':')).count() == count
+    }
+}
+
 #[test]
 #[ignore = "gate"]
 fn each_device_gets_the_command_once_although_the_group_changes() {
@@ -170,11 +177,7 @@ fn a_queued_command_is_withdrawn_if_its_device_changes_its_firmware_or_leaves_th
     waiting(LIMIT, || async {
         let mut fleet = Fleet::start(4, |_, config| config).await;
         fleet.start_campaign("c", "<c:version>2.0</c:version>").await;
-        let all_are_queued = |progress: &str| {
-            let running = element(progress, "running").unwrap_or_default();
-            running.split_whitespace().filter(|run| !run.ends_with(':')).count() == 4
-        };
-        progress_when(&mut fleet.operator, "c", all_are_queued).await;
+        progress_when(&mut fleet.operator, "c", has_queued(4)).await;
         for (device, firmware) in fleet.devices.iter().zip(["3.0", "2.0"]) {
             device.change("Device.DeviceInfo.SoftwareVersion", firmware);
         }
@@ -190,6 +193,88 @@ fn a_queued_command_is_withdrawn_if_its_device_changes_its_firmware_or_leaves_th
         assert_eq!(counts, [1, 1, 2, 0], "{progress}");
         let names_the_cause = |skip: &str| skip.starts_with(&members[0]) && skip.contains("3.0");
         assert!(elements(&progress, "skip").any(names_the_cause), "{progress}");
+    });
+}
+
+#[test]
+#[ignore = "gate"]
+fn no_firmware_is_sent_to_a_device_whose_version_the_creator_may_not_read() {
+    waiting(LIMIT, || async {
+        let mut fleet = Fleet::start(2, |_, config| config).await;
+        let vendor = "/m2m/applications/vendor";
+        let application = body::application("vendor", None);
+        expect(
+            "application",
+            201,
+            fleet.cluster.device(vendor).create("/m2m/applications", &application).await,
+        );
+        let [hidden, listed] = [0, 1].map(|number| format!("{}/mgmtObjs", fleet.members[number]));
+        let usable = vec![
+            CAMPAIGNS.to_owned(),
+            GROUP.to_owned(),
+            format!("{hidden}/download"),
+            format!("{listed}/download"),
+        ];
+        let all = ["READ", "WRITE", "CREATE", "DELETE", "DISCOVER"];
+        for (name, flags, resources) in
+            [("use", &all[..], usable), ("list", &["DISCOVER"], vec![format!("{listed}/deviceInfo")])]
+        {
+            let owner = body::permission("owner", &all, &["/m2m"]);
+            let right =
+                body::access_right(Some(name), &[body::permission("vendor", flags, &[vendor])], &[owner]);
+            expect("accessRight", 201, fleet.operator.create("/m2m/accessRights", &right).await);
+            let reference = format!("{{\"accessRightID\": \"/m2m/accessRights/{name}\"}}");
+            let headers = [("content-type", "application/json")];
+            for resource in resources {
+                let path = format!("{resource}/accessRightID");
+                expect(
+                    &path,
+                    200,
+                    fleet.operator.request("PUT", &path, &headers, reference.as_bytes()).await,
+                );
+            }
+        }
+        let settings = "<c:version>0.9</c:version><c:stopAbove>100</c:stopAbove>";
+        let body = campaign("c", &fleet.files.url("/2.0"), settings);
+        expect("campaign", 201, fleet.cluster.device(vendor).create(CAMPAIGNS, &body).await);
+
+        let progress = fleet.inform_until("c", |_| true, has_ended).await;
+        assert_eq!(fleet.downloads(), [0, 0], "{progress}");
+        let names_the_cause = |failure: &&str| failure.contains("failed to read the device's version");
+        assert_eq!(elements(&progress, "failure").filter(names_the_cause).count(), 2, "{progress}");
+    });
+}
+
+#[test]
+#[ignore = "gate"]
+fn a_device_without_a_version_gets_the_firmware_only_until_it_reports_one() {
+    waiting(LIMIT, || async {
+        let mut fleet =
+            Fleet::start(2, |_, config| cwmp_box::Config { firmware: String::new(), ..config }).await;
+        fleet.start_campaign("c", "<c:version>2.0</c:version>").await;
+        progress_when(&mut fleet.operator, "c", has_queued(2)).await;
+        fleet.devices[1].change("Device.DeviceInfo.SoftwareVersion", "3.0");
+        let progress = fleet.inform_until("c", |_| true, has_ended).await;
+        assert_eq!(fleet.downloads(), [1, 0], "{progress}");
+        assert_eq!(["succeeded", "skipped"].map(|name| number(&progress, name)), [1, 1], "{progress}");
+    });
+}
+
+#[test]
+#[ignore = "gate"]
+fn a_campaign_says_that_its_group_is_missing_and_continues_when_it_returns() {
+    waiting(LIMIT, || async {
+        let mut fleet = Fleet::start(1, |_, config| config).await;
+        fleet.start_campaign("c", "").await;
+        progress_when(&mut fleet.operator, "c", has_queued(1)).await;
+        expect("delete", 204, fleet.operator.delete(GROUP).await);
+        let is_blocked = |progress: &str| element(progress, "why").is_some_and(|why| why.contains(GROUP));
+        progress_when(&mut fleet.operator, "c", is_blocked).await;
+        let group = body::group("all", "MIXED", &fleet.members);
+        expect("group", 201, fleet.operator.create("/m2m/groups", &group).await);
+        progress_when(&mut fleet.operator, "c", |progress| !is_blocked(progress)).await;
+        let progress = fleet.inform_until("c", |_| true, has_ended).await;
+        assert_eq!((number(&progress, "succeeded"), fleet.downloads()), (1, vec![1]), "{progress}");
     });
 }
 

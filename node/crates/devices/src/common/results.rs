@@ -53,7 +53,7 @@ impl ResultRecorder {
     }
 
     /// Removes the conditional commands from `state`. Returns those for the firmware in this description, and withdraws the others.
-    /// A command that cannot be decided or withdrawn now stays queued for the next session.
+    /// A command that cannot be withdrawn now stays queued for the next session.
     pub(crate) async fn check_firmware(
         &self,
         state: &mut DeviceState,
@@ -66,11 +66,8 @@ impl ResultRecorder {
             return due;
         }
         let facts = facts_in(description);
+        let firmware = values::get(&facts, "firmware").unwrap_or_default();
         for mut command in conditional {
-            let Some(firmware) = values::get(&facts, "firmware") else {
-                warn!(command = %command.path, "held back a command: the device has not reported its firmware version");
-                continue;
-            };
             if condition::required_firmware(&command.representation) == Some(firmware) {
                 due.push(command);
                 continue;

@@ -112,7 +112,8 @@ impl<'a> Lwm2mSession<'a> {
         let is_woken =
             !self.requester.trace.change_numbers.is_empty() || self.state.changes.iter().any(is_empty);
         let lacks_address = self.state.trigger_address.is_none() && self.device.path.segments().len() == 2;
-        let needs_description = self.has_registered || is_woken || lacks_address;
+        let needs_firmware = self.state.commands.iter().any(is_conditional);
+        let needs_description = self.has_registered || is_woken || lacks_address || needs_firmware;
         let description = if needs_description { Box::pin(self.describe()).await? } else { Vec::new() };
         for change in self.state.changes.clone() {
             let result = Box::pin(self.change(&change)).await?;
@@ -124,11 +125,9 @@ impl<'a> Lwm2mSession<'a> {
         }
         self.read_objects(needs.objects).await?;
         needs.objects = false;
-        if self.state.commands.iter().any(is_conditional) {
-            let entries = Box::pin(self.read_device()).await?;
-            let current = objects::of_device(&entries, &self.record.registration.endpoint, false);
-            of_campaigns
-                .extend(Box::pin(self.server.results.check_firmware(&mut self.state, &current)).await);
+        if needs_firmware {
+            let due = self.server.results.check_firmware(&mut self.state, &description);
+            of_campaigns.extend(Box::pin(due).await);
         }
         // Last, because the device may restart.
         self.run_commands(of_campaigns).await

@@ -57,6 +57,8 @@ fn an_update_that_is_bound_to_other_firmware_is_not_sent() {
         let results = scl.run("updated", "download", &bound_to("1.0")).await;
         assert_eq!([&results["faultCode"], &results["firmwareChangedTo"]], ["9001", "3.0"], "{results:?}");
         assert!(device.received(Code::PUT, PACKAGE_URI).is_empty());
+        // The campaign's next turn depends on the stored version.
+        scl.wait_for_text("/m2m/devices/updated", r#""firmware":"3.0""#).await;
 
         scl.wait_for_success(&scl.execute("updated", "download", &bound_to("3.0")).await).await;
         assert_eq!(device.received(Code::PUT, PACKAGE_URI), [URL]);

@@ -6,11 +6,12 @@
 //! | kind | devices | modules |
 //! | --- | --- | --- |
 //! | decided at each contact | a selector | `rollout` opens the stages, with `census` and `waking`; `sweep` runs at the devices' leaders |
-//! | listed | a group, or a selector from before the feature `fleet-operations` | `listed`, with `plan`, `turn`, `document`, `roster` and `selection` |
+//! | listed | a group, or a selector from before the feature `fleet-operations` | `listed`, with `plan`, `turn`, `document`, `membership`, `roster` and `selection` |
 
 mod census;
 mod document;
 mod listed;
+mod membership;
 mod plan;
 mod rollout;
 mod roster;

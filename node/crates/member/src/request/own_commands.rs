@@ -11,7 +11,7 @@ impl RequestRouter {
         self.inner.shards.get(responsible.shard)?.device(mgmt_objs).ok()
     }
 
-    /// Applies an operation to one of this SCL's commands; `None` if the outcome is unknown.
+    /// Applies an operation on behalf of this SCL, in a shard that this node leads; `None` if the outcome is unknown.
     pub async fn operate_own(&self, path: &Path, operation: Operation) -> Option<ResponsePrimitive> {
         let responsible = self.responsible_for(&path.subtree())?;
         self.inner.shards.get(responsible.shard)?.operate(operation).await.ok()

@@ -5,7 +5,7 @@
 //! status of an action is kept by the resource above it.
 
 use crate::{
-    Representation, ResourceType, Value,
+    Path, Representation, ResourceType, Value,
     tables::{AttributeDef, Category, MethodSupport, Shape},
     value::Struct,
 };
@@ -15,6 +15,12 @@ pub const ACTION: &str = "action";
 /// Name of the argument that holds the firmware version which the device must run when the command is sent. The execInstance has it
 /// as a result instead, because an edge of release 0.4.0 rejects an unknown argument.
 pub(crate) const IF_FIRMWARE: &str = "banyan:ifFirmware";
+
+/// Returns true if a mgmtCmd belongs to a device, whose edge can check [`IF_FIRMWARE`].
+pub(crate) fn is_device_command(command: &Path) -> bool {
+    let segments: Vec<&str> = command.segments().iter().map(String::as_str).collect();
+    matches!(segments[..], ["scls", _, "mgmtObjs", _] | ["scls", _, "attachedDevices", _, "mgmtObjs", _])
+}
 
 /// Returns true if EXECUTE exists on an attribute.
 pub fn is_executable(of: ResourceType, attribute: &AttributeDef) -> bool {

@@ -6,7 +6,6 @@ use banyan_model::{
     Body, Command, Content, Entity, Method, Operation, Path, Representation, RequestId, ResourceType,
     StatusCode, Timestamp, Value,
     apply::apply,
-    command_values,
     internal::IF_FIRMWARE,
     key::Key,
     record::Record,
@@ -195,8 +194,11 @@ fn a_command_runs_once_for_each_execute_until_it_is_cancelled() {
 
     let first = world.send(Method::Execute, &path("scls/mgmtObjs/c/execEnable"), Body::None);
     assert_eq!(first.status, StatusCode::Accepted, "{}", first.info);
-    let value = arguments(&[argument("url", "new"), argument(IF_FIRMWARE, "1.0")]);
-    let sent = Body::Attribute { name: "execReqArgs".into(), value };
+    let value = arguments(&[argument(IF_FIRMWARE, "1.0")]);
+    let bound = Body::Attribute { name: "execReqArgs".into(), value };
+    let rejected = world.send(Method::Execute, &path("scls/mgmtObjs/c"), bound);
+    assert!(rejected.status == BadRequest && rejected.info.contains(IF_FIRMWARE), "{}", rejected.info);
+    let sent = Body::Attribute { name: "execReqArgs".into(), value: arguments(&[argument("url", "new")]) };
     let second = world.send(Method::Execute, &path("scls/mgmtObjs/c"), sent.clone());
     let at = |uri: &Option<String>| path(uri.as_deref().unwrap().strip_prefix("/m2m").unwrap());
     let first = at(&first.resource_uri);
@@ -211,7 +213,6 @@ fn a_command_runs_once_for_each_execute_until_it_is_cancelled() {
     let shown = world.shown(&second);
     assert_eq!(shown.text("execStatus"), Some("INITIATED"));
     assert_eq!(shown.get("execReqArgs"), None);
-    assert_eq!(command_values::pairs(shown.get("execResult")).collect::<Vec<_>>(), [(IF_FIRMWARE, "1.0")]);
 
     let cancel = first.child("execDisable");
     assert_eq!(world.send(Method::Execute, &first, Body::None).status, StatusCode::MethodNotAllowed);

@@ -83,11 +83,12 @@ pub fn with_state(result: &v1::CampaignResult, state: CampaignState) -> v1::Camp
 
 /// Returns the update that withdraws an execInstance.
 pub fn withdrawal() -> Representation {
-    let results = [
-        ("faultCode", "9001"),
-        ("faultString", "withdrawn by its campaign before it was sent"),
-        (WITHDRAWN, "true"),
-    ];
+    unsent("withdrawn by its campaign before it was sent", Some((WITHDRAWN, "true")))
+}
+
+/// Returns the update that finishes an unsent execInstance with a fault, and optionally with a result that marks the cause.
+pub fn unsent(fault: &str, mark: Option<(&str, &str)>) -> Representation {
+    let results = [("faultCode", "9001"), ("faultString", fault)].into_iter().chain(mark);
     let mut update = Representation::new(ResourceType::ExecInstance);
     update.set("execStatus", Value::Text("FINISHED".to_owned()));
     update.set(

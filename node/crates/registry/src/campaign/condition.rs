@@ -1,7 +1,8 @@
 //! Binds a queued command to the firmware that its device ran when a campaign with a list of devices chose it.
 //!
 //! The campaign passes the version as an argument, which the execInstance stores among its results. An edge sends such a command
-//! only after the device has reported that version in the same session, and withdraws it if the device reports another.
+//! only after the device has reported that version in the same session, and withdraws it if the device reports another. A device
+//! without a version has the empty one.
 
 use super::attempt::execution_result;
 use banyan_model::{Representation, internal::IF_FIRMWARE};

@@ -37,18 +37,15 @@ pub(super) struct Failure {
 
 impl Progress {
     pub(super) fn add_failure(&mut self, failure: Failure) {
-        self.failures.insert(0, failure);
-        self.failures.truncate(FAILURES_MAX);
+        push_newest(&mut self.failures, failure);
     }
 
     pub(super) fn add_skip(&mut self, skip: Failure) {
-        self.skips.insert(0, skip);
-        self.skips.truncate(FAILURES_MAX);
+        push_newest(&mut self.skips, skip);
     }
 
     pub(super) fn add_unreached(&mut self, device: String) {
-        self.unreached.insert(0, device);
-        self.unreached.truncate(FAILURES_MAX);
+        push_newest(&mut self.unreached, device);
     }
 
     /// Returns the `why` of a campaign that is not blocked: once it has ended, the members that it has left out.
@@ -111,6 +108,12 @@ impl Progress {
         let unreached = self.unreached.iter().map(|device| ("unreachedDevice", device.clone()));
         parameters(counts.chain(texts).chain(failures).chain(skips).chain(unreached))
     }
+}
+
+/// Adds an entry to a list that keeps the newest ones, newest first.
+fn push_newest<T>(list: &mut Vec<T>, entry: T) {
+    list.insert(0, entry);
+    list.truncate(FAILURES_MAX);
 }
 
 /// Reads the progress that [`Progress::to_representation`] wrote.

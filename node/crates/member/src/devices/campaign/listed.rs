@@ -7,6 +7,7 @@
 use super::{
     CONCURRENCY_MAX, Driver, Status,
     document::{self, Failure},
+    membership::Membership,
     plan::{Run, TurnEnd},
     roster,
     turn::{Turn, TurnState},
@@ -16,7 +17,6 @@ use banyan_model::{Path, ResourceType, group};
 use banyan_registry::campaign::{Settings, State};
 use futures_util::{StreamExt, stream};
 use std::collections::{BTreeMap, BTreeSet};
-use tokio::sync::OnceCell;
 
 /// Runs one step. `before` is the stored progress.
 pub(super) async fn step(driver: &Driver, before: Option<document::Progress>) -> Status {
@@ -95,12 +95,12 @@ impl Driver {
     ) -> Result<BTreeSet<usize>, String> {
         let running = progress.plan.running.clone();
         let roster = &self.members_of_turns(campaign, progress)?;
-        let group = &OnceCell::new();
+        let membership = &Membership::new(self, campaign)?;
         let is_closed =
             progress.plan.is_closed(&campaign.order, campaign.state == State::Paused, clock::now().0);
         let turns = stream::iter(running).map(|run| async move {
             let member = roster.get(&run.device).map_or("", String::as_str);
-            let turn = Turn { driver: self, campaign, member, run: &run, group };
+            let turn = Turn { driver: self, campaign, member, run: &run, membership };
             let state = if member.is_empty() {
                 TurnState::Skipped("not in the campaign's list of devices".to_owned())
             } else if run.instance.is_empty() {

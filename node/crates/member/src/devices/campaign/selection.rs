@@ -58,14 +58,3 @@ impl Selection {
         Ok(())
     }
 }
-
-/// Returns true if a device still matches.
-pub(super) async fn matches(
-    registry: &Registry,
-    conditions: &[String],
-    name: &str,
-) -> Result<bool, RegistryError> {
-    let selector = banyan_registry::Selector::parse_stored(conditions).map_err(RegistryError::Rejected)?;
-    let record = registry.device(name).await?.and_then(|device| device.record);
-    Ok(record.is_some_and(|record| !record.is_blocked && selector.matches_record(&record)))
-}

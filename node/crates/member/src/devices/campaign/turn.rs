@@ -2,8 +2,8 @@
 
 use super::{
     Driver, REQUEST_TIMEOUT,
+    membership::{Member, Membership},
     plan::{Run, TurnEnd},
-    selection,
 };
 use crate::{
     clock,
@@ -12,11 +12,10 @@ use crate::{
 };
 use banyan_model::{
     Body, Method, Representation, RequestId, ResourceType, ResponsePrimitive, StatusCode, command_values,
-    query::DEVICE_INFO,
+    internal::is_device_command, query::DEVICE_INFO,
 };
 use banyan_proto::{release::LaterFeature, v1::DeviceRecord};
 use banyan_registry::{
-    Selector,
     campaign::{
         Settings,
         attempt::{self, VERSION_MS},
@@ -24,8 +23,7 @@ use banyan_registry::{
     },
     device, values,
 };
-use std::{collections::HashSet, time::Instant};
-use tokio::sync::OnceCell;
+use std::time::Instant;
 use xxhash_rust::xxh3::xxh3_64;
 
 const MINUTE_MS: i64 = 60_000;
@@ -42,8 +40,7 @@ pub(super) struct Turn<'a> {
     pub(super) campaign: &'a Settings,
     pub(super) member: &'a str,
     pub(super) run: &'a Run,
-    /// The current members of the campaign's group. The first turn of a step that needs them reads them.
-    pub(super) group: &'a OnceCell<Result<HashSet<String>, String>>,
+    pub(super) membership: &'a Membership<'a>,
 }
 
 /// The state of a turn.
@@ -67,23 +64,21 @@ impl Turn<'_> {
     /// Executes the command, unless the campaign no longer has the device, or the device already runs the target version.
     pub(super) async fn execute(&self) -> TurnState {
         let Turn { driver, campaign, run, .. } = self;
-        let is_forgotten = clock::now().0.saturating_sub(run.since) > REMEMBERED_MS;
-        // Read before the selector is checked, so that the command is never bound to a version that the selector has not seen.
-        let mut current = None;
-        if !is_forgotten && depends_on_firmware(campaign) {
-            match self.device_info().await {
-                Ok(info) => current = firmware(&info),
-                Err(response) if is_transient(response.status) => return TurnState::Pending,
-                Err(_) => {}
-            }
-        }
-        if let Some(excluded) = self.check_membership().await {
-            return excluded;
-        }
-        if is_forgotten {
+        let record = match self.membership.check(self.member).await {
+            Ok(Member::InGroup) => None,
+            Ok(Member::Selected(record)) => Some(record),
+            Ok(Member::Excluded(why)) => return TurnState::Skipped(why.to_owned()),
+            Err(why) => return TurnState::Blocked(why),
+        };
+        if clock::now().0.saturating_sub(run.since) > REMEMBERED_MS {
             return TurnState::Failed("outcome unknown: the command may have been executed".to_owned());
         }
-        if current.is_some() && current == campaign.version {
+        let bound = match self.firmware_to_bind(record.as_deref()).await {
+            Ok(firmware) => firmware,
+            Err(response) if is_transient(response.status) => return TurnState::Pending,
+            Err(response) => return TurnState::Failed(unreadable_version(&response)),
+        };
+        if bound.is_some() && bound == campaign.version {
             return TurnState::Ended(TurnEnd::UpToDate);
         }
         let created = driver.stored.representation.datetime("creationTime").unwrap_or_default().0;
@@ -93,7 +88,7 @@ impl Turn<'_> {
         let number = run.device % DEVICES_IN_SESSION + 1;
         let id =
             RequestId { session: xxh3_64(key.as_bytes()).max(1), sequence: number as u64, acked_below: 0 };
-        let body = match self.arguments(current).await {
+        let body = match self.arguments(bound).await {
             Ok(body) => body,
             Err(RegistryFailure::Shard(_)) => return TurnState::Pending,
             Err(RegistryFailure::Rejected(why)) => return TurnState::Failed(why),
@@ -105,6 +100,27 @@ impl Turn<'_> {
             }
             _ => self.explain(&response).await,
         }
+    }
+
+    /// Returns the firmware that the device runs, if it decides whether the device gets the command. It is empty if it is not known.
+    async fn firmware_to_bind(
+        &self,
+        selected: Option<&DeviceRecord>,
+    ) -> Result<Option<String>, Box<ResponsePrimitive>> {
+        let target = &self.campaign.version;
+        if target.is_some() {
+            let reported = match self.device_info().await {
+                Ok(info) => firmware(&info),
+                Err(response) if response.status == StatusCode::NotFound => None,
+                Err(response) => return Err(response),
+            };
+            if selected.is_none() || reported == *target {
+                return Ok(Some(reported.unwrap_or_default()));
+            }
+        }
+        // The record and deviceInfo are written separately, and the command is only for the version that the selector has seen.
+        let selected = selected.filter(|_| target.is_some() || self.membership.selects_by_firmware());
+        Ok(selected.map(|record| values::get(&record.facts, "firmware").unwrap_or_default().to_owned()))
     }
 
     /// Reads the execInstance. A command that the device has not fetched yet is withdrawn if `is_closed`, or if the campaign no
@@ -120,13 +136,7 @@ impl Turn<'_> {
         let is_late = elapsed >= self.campaign.order.timeout_ms();
         match (instance.text("execStatus") == Some("FINISHED"), attempt::is_sent(&instance)) {
             (true, _) if let Some(changed) = condition::changed_firmware(&instance) => {
-                if self.campaign.version.as_deref() == Some(changed) {
-                    TurnState::Ended(TurnEnd::UpToDate)
-                } else {
-                    TurnState::Skipped(format!(
-                        "its firmware changed to {changed:?} while the command was queued"
-                    ))
-                }
+                self.after_change(changed).await
             }
             (true, _) => match attempt::fault(&instance) {
                 Some(fault) => TurnState::Failed(fault),
@@ -135,42 +145,34 @@ impl Turn<'_> {
             (false, true) if is_late => TurnState::Failed(attempt::no_result(minutes)),
             (false, false) if is_late => self.withdraw(&target, TurnState::Ended(TurnEnd::Unreached)).await,
             (false, false) if is_closed => self.withdraw(&target, TurnState::Ended(TurnEnd::TakenBack)).await,
-            (false, false) => match self.check_membership().await {
-                Some(skipped @ TurnState::Skipped(_)) => self.withdraw(&target, skipped).await,
-                Some(blocked) => blocked,
-                None if elapsed >= FETCH_MS => TurnState::Offline,
-                None => TurnState::Pending,
+            (false, false) => match self.membership.check(self.member).await {
+                Ok(Member::Excluded(why)) => self.withdraw(&target, TurnState::Skipped(why.to_owned())).await,
+                Ok(_) if elapsed >= FETCH_MS => TurnState::Offline,
+                Ok(_) => TurnState::Pending,
+                Err(why) => TurnState::Blocked(why),
             },
             (false, true) => TurnState::Pending,
         }
     }
 
-    /// Returns `None` if the member is still in the group, or still matches the selector.
-    async fn check_membership(&self) -> Option<TurnState> {
-        let Turn { driver, campaign, member, .. } = *self;
-        let (is_included, why) = match &campaign.conditions {
-            Some(conditions) => {
-                let path = driver.shard.scl().local_path(member);
-                let name = path.as_ref().and_then(device::name_at).unwrap_or_default();
-                let matches = selection::matches(&driver.router.registry(), conditions, name).await;
-                (
-                    matches.map_err(|error| format!("failed to read a device's record: {error}")),
-                    "blocked, or no longer selected",
-                )
+    /// Ends a turn whose command was withdrawn because the device has reported this other firmware.
+    async fn after_change(&self, firmware: &str) -> TurnState {
+        if self.campaign.version.as_deref() == Some(firmware) {
+            TurnState::Ended(TurnEnd::UpToDate)
+        } else if firmware.is_empty() {
+            TurnState::Skipped("it reported no firmware version when it connected".to_owned())
+        } else if self.campaign.conditions.is_some() {
+            // The selector decides again in the device's next turn.
+            TurnState::Ended(TurnEnd::TakenBack)
+        } else {
+            match self.device_info().await {
+                Ok(_) => TurnState::Skipped(format!(
+                    "its firmware changed to {firmware:?} while the command was queued"
+                )),
+                Err(response) if is_transient(response.status) => TurnState::Pending,
+                // deviceInfo is hidden from the campaign's creator, so the command was bound to no version.
+                Err(response) => TurnState::Failed(unreadable_version(&response)),
             }
-            None => {
-                let read = || async { driver.members(campaign).await.map(HashSet::from_iter) };
-                let members = self.group.get_or_init(read).await.as_ref();
-                (
-                    members.map(|members| members.contains(member)).map_err(String::clone),
-                    "no longer a member of the group",
-                )
-            }
-        };
-        match is_included {
-            Ok(true) => None,
-            Ok(false) => Some(TurnState::Skipped(why.to_owned())),
-            Err(error) => Some(TurnState::Blocked(error)),
         }
     }
 
@@ -185,7 +187,7 @@ impl Turn<'_> {
                 TurnState::Failed(attempt::wrong_version(&firmware(&info).unwrap_or_default(), version))
             }
             Err(response) if is_late && !is_transient(response.status) => {
-                TurnState::Failed(format!("failed to read the device's version: {}", describe(&response)))
+                TurnState::Failed(unreadable_version(&response))
             }
             _ => TurnState::Pending,
         }
@@ -246,8 +248,10 @@ impl Turn<'_> {
         let arguments = &self.campaign.arguments;
         let path = shard.scl().local_path(self.device());
         // Another SCL, or a node of release 0.4.0, would pass the condition on to the device.
-        let firmware =
-            firmware.filter(|_| path.is_some() && shard.group().uses_later(LaterFeature::FleetOperations));
+        let firmware = firmware.filter(|_| {
+            shard.group().uses_later(LaterFeature::FleetOperations)
+                && shard.scl().local_path(&self.command()).is_some_and(|command| is_device_command(&command))
+        });
         if arguments.is_empty() && firmware.is_none() {
             return Ok(Body::None);
         }
@@ -274,14 +278,6 @@ impl Turn<'_> {
     }
 }
 
-/// Returns true if a device's firmware decides whether it gets the command.
-fn depends_on_firmware(campaign: &Settings) -> bool {
-    let selector =
-        campaign.conditions.as_deref().and_then(|conditions| Selector::parse_stored(conditions).ok());
-    campaign.version.is_some()
-        || selector.is_some_and(|selector| selector.keys().any(|key| key == "firmware"))
-}
-
 /// Returns the fact `firmware`, as the registry has it.
 fn firmware(device_info: &Representation) -> Option<String> {
     values::get(&values::facts_of(|name| device_info.text(name)), "firmware").map(str::to_owned)
@@ -289,6 +285,10 @@ fn firmware(device_info: &Representation) -> Option<String> {
 
 fn runs_version(device_info: &Representation, version: &str) -> bool {
     firmware(device_info).is_some_and(|actual| actual == version)
+}
+
+fn unreadable_version(error: &ResponsePrimitive) -> String {
+    format!("failed to read the device's version: {}", describe(error))
 }
 
 fn describe(error: &ResponsePrimitive) -> String {

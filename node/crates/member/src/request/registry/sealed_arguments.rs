@@ -10,14 +10,15 @@ use crate::{
     subtree::ShardError,
 };
 use banyan_model::{
-    Body, Method, Path, RequestPrimitive, Value, command_values,
+    Body, Method, Operation, Path, RequestPrimitive, StatusCode, Value, command_values,
     internal::argument_texts,
+    primitive::Conditions,
     query::{DeviceState, OpenCommand},
 };
 use banyan_proto::{release::LaterFeature, v1};
 use banyan_registry::{
     Protocol,
-    campaign::{SEALED_PREFIX, elements, is_plain_secret, plain_secret},
+    campaign::{SEALED_PREFIX, attempt, elements, is_plain_secret, plain_secret},
     device, records, values,
 };
 use data_encoding::BASE64URL_NOPAD;
@@ -92,10 +93,23 @@ fn open(secrets: &DeviceSecrets, owner: &str, name: &str, text: &str) -> Result<
     let sealed = v1::SealedSecret { sealed: bytes.into(), ..Default::default() };
     if !secrets.can_open(owner, &sealed) {
         return Err(Failure::Rejected(format!(
-            "{name}: the value was encrypted for another creator or with another data key; give the campaign the plain value"
+            "{name}: the value was encrypted for another campaign or device, or with another data key; pass the plain value"
         )));
     }
     Ok(secrets.open(owner, sealed)?.secret.unwrap_or_default().password)
+}
+
+/// Replaces all sealed arguments of a command, or none.
+fn open_arguments(secrets: &DeviceSecrets, command: &mut OpenCommand) -> Result<(), Failure> {
+    let arguments = command.representation.get(ARGUMENTS).cloned();
+    let (Some(device), Some(mut arguments)) = (command.path.segments().get(1), arguments) else {
+        return Ok(());
+    };
+    for (name, text) in argument_texts(&mut arguments).filter(|(name, text)| is_sealed(name, text)) {
+        *text = open(secrets, &for_device(device), &name, text)?;
+    }
+    command.representation.set(ARGUMENTS, arguments);
+    Ok(())
 }
 
 impl RequestRouter {
@@ -179,30 +193,35 @@ impl RequestRouter {
         Ok(arguments)
     }
 
-    /// Opens the arguments of commands for an edge. An unsent command whose arguments cannot be opened now is left out.
+    /// Opens the arguments of commands for an edge. An unsent command is left out if they cannot be opened: it waits while the data
+    /// key is unavailable, which the operator can repair, and fails otherwise.
     pub(in crate::request) async fn open_commands(&self, commands: &mut Vec<OpenCommand>, deadline: Instant) {
         for mut command in std::mem::take(commands) {
-            let opened = self.open_command(&mut command, deadline).await;
-            match opened {
-                Err(error) if command.representation.text("execStatus") == Some("INITIATED") => {
-                    tracing::warn!(command = %command.path, %error, "held back a command: cannot decrypt its arguments");
+            if !is_sealed_command(&command) {
+                commands.push(command);
+                continue;
+            }
+            let is_unsent = command.representation.text("execStatus") == Some("INITIATED");
+            match self.device_secrets(deadline).await.map(|secrets| open_arguments(secrets, &mut command)) {
+                Ok(Err(failure)) if is_unsent => self.fail_unsent(command, &failure).await,
+                Err(error) if is_unsent => {
+                    tracing::warn!(command = %command.path, %error, "held back a command: the data key is unavailable");
                 }
                 _ => commands.push(command),
             }
         }
     }
 
-    async fn open_command(&self, command: &mut OpenCommand, deadline: Instant) -> Result<(), Failure> {
-        let sealed = command.representation.get(ARGUMENTS).filter(|_| is_sealed_command(command));
-        let (Some(device), Some(mut arguments)) = (command.path.segments().get(1), sealed.cloned()) else {
-            return Ok(());
-        };
-        let secrets = self.device_secrets(deadline).await?;
-        for (name, text) in argument_texts(&mut arguments).filter(|(name, text)| is_sealed(name, text)) {
-            *text = open(secrets, &for_device(device), &name, text)?;
+    /// Finishes a command with a fault. If that fails, the device's next session tries again.
+    async fn fail_unsent(&self, command: OpenCommand, why: &Failure) {
+        let OpenCommand { path, etag, .. } = command;
+        let representation = attempt::unsent(&format!("not sent: cannot decrypt its arguments: {why}"), None);
+        let conditions = Conditions { if_match: vec![etag], ..Conditions::default() };
+        let operation = Operation::Update { path: path.clone(), representation, conditions };
+        let status = self.operate_own(&path, operation).await.map(|response| response.status);
+        if status != Some(StatusCode::Ok) {
+            tracing::warn!(command = %path, ?status, "failed to store the fault of a command");
         }
-        command.representation.set(ARGUMENTS, arguments);
-        Ok(())
     }
 }
 

@@ -3,7 +3,10 @@
 use super::{Write, quota};
 use crate::{
     Body, Execution, Operation, Path, Refusal, Representation, ResourceType, StatusCode, Value,
-    admit::Target, command_values, execute::IF_FIRMWARE, value::Struct,
+    admit::Target,
+    command_values,
+    execute::{IF_FIRMWARE, is_device_command},
+    value::Struct,
 };
 
 const ARGUMENTS: &str = "execReqArgs";
@@ -37,6 +40,12 @@ impl Write<'_> {
             Some(Value::Struct(defaults)) => Some(defaults),
             _ => None,
         };
+        let mut arguments = override_arguments(defaults, sent).map(Value::Struct);
+        let firmware = arguments.as_mut().and_then(|arguments| command_values::take(arguments, IF_FIRMWARE));
+        if firmware.is_some() && !is_device_command(path) {
+            let why = format!("{IF_FIRMWARE} is checked only for the command of a managed device; remove it");
+            return Err(Refusal::attribute(ARGUMENTS, why));
+        }
         let path = path.child("execInstances").child(self.generated_name());
         let mut representation = Representation::new(ResourceType::ExecInstance);
         if let Some(at) = self.expiration(None)? {
@@ -46,8 +55,6 @@ impl Write<'_> {
             representation.set("accessRightID", Value::Text(right.to_owned()));
         }
         representation.set("execStatus", Value::Text("INITIATED".into()));
-        let mut arguments = override_arguments(defaults, sent).map(Value::Struct);
-        let firmware = arguments.as_mut().and_then(|arguments| command_values::take(arguments, IF_FIRMWARE));
         let condition = firmware.map(|firmware| (IF_FIRMWARE.to_owned(), firmware));
         representation.set("execResult", command_values::results(condition));
         let cancel = self.scl.address(&path.child("execDisable"));
