@@ -162,6 +162,7 @@ fn cluster_config() -> Config {
         leader_return_ms: 1_500,
         mqtt: true,
         mqtt_settings: streams::MQTT_SETTINGS,
+        drain_period_ms: Some(15_000),
         onem2m: true,
         coap: true,
         ..Config::default()

@@ -131,6 +131,7 @@ impl Installation {
             }
             for edge in &installation.edges {
                 edge.edit_settings(|settings| {
+                    assert!(settings.remove("drain_period_ms").is_some());
                     for (section, setting) in [
                         ("mqtt", "drop_overtaken"),
                         ("mqtt", "queue_messages_max"),

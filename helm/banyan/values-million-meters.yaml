@@ -8,6 +8,8 @@ node:
     placement: {split_above_bytes: 274877906944}
 
 edge:
+  # Enough for meters that stay connected.
+  autoscaling: {maxReplicas: 50}
   config:
     # Keeps MQTT messages for a year. Meters that use HTTP set maxInstanceAge on their containers.
     mqtt: {age_days_max: 366}

@@ -18,12 +18,26 @@ node:
   spread: {machines: hard, zones: hard}
 
 edge:
-  autoscaling: {enabled: true, minReplicas: 3, maxReplicas: 20}
+  autoscaling:
+    enabled: true
+    minReplicas: 3
+    maxReplicas: 20
+    metrics:
+      - type: Resource
+        resource: {name: cpu, target: {type: Utilization, averageUtilization: 70}}
+      # Quiet devices use memory, but no CPU. At this target, two edges have room for the connections of a third.
+      - type: Resource
+        resource: {name: memory, target: {type: AverageValue, averageValue: 400Mi}}
   config:
+    # A stopping edge closes its connections over up to this time, so that devices do not all reconnect at once.
+    drain_period_ms: 60000
     # Prevents a gateway from registering another gateway's address.
     mid: {links: own}
-    # The MQTT subscriptions of all devices that share a login.
-    limits: {identity_watches_max: 200000}
+    limits:
+      # The connections of each listener. Change it together with the memory limit (docs/kubernetes.md).
+      connections_max: 40000
+      # The MQTT subscriptions of all devices that share a login.
+      identity_watches_max: 200000
     mqtt:
       # New MQTT topics delete their messages after this many days. 0 keeps them.
       age_days_max: 90

@@ -186,6 +186,18 @@ BanyanEdgeNotReady:
   names: edge-0
   bad: {'banyan_edge_ready{instance="edge-0"}': 0x9, 'banyan_edge_ready{instance="edge-1"}': 1x9}
   good: {banyan_edge_ready: 1x9}
+BanyanEdgeConnectionsHigh:
+  after: 7m
+  names: edge-0
+  bad:
+    'banyan_edge_connections{instance="edge-0",listener="mqtt.listen_tls"}': 9500x9
+    'banyan_edge_connections_max{instance="edge-0",listener="mqtt.listen_tls"}': 10000x9
+  # The limit applies to each listener, not to their sum.
+  good:
+    'banyan_edge_connections{listener="mqtt.listen_tls"}': 8000x9
+    'banyan_edge_connections{listener="listen_tls"}': 8000x9
+    'banyan_edge_connections_max{listener="mqtt.listen_tls"}': 10000x9
+    'banyan_edge_connections_max{listener="listen_tls"}': 10000x9
 BanyanRequestsRefused:
   after: 12m
   bad: {'banyan_edge_requests_total{status="503"}': 0+2x15, 'banyan_edge_requests_total{status="201"}': 0+98x15}

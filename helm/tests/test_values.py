@@ -140,6 +140,7 @@ CLUSTER = {"spec": {"externalTrafficPolicy": "Cluster"}}
     ({"mid": {"psk": True, "service": CLUSTER}}, (0, 5, 30)),
     ({"open": True, "devices": {"enabled": True}}, (30, 30, 55)),
     ({"service": BALANCED, "config": {"drain_timeout_ms": 60000}}, (30, 30, 105)),
+    ({"service": BALANCED, "config": {"drain_period_ms": "1 min"}}, (30, 30, 115)),
     # What is said goes first, and is taken as it was before there were defaults for load balancers.
     ({"service": BALANCED, "minReadySeconds": 0, "preStopSeconds": 0}, (0, 0, 25)),
     ({"service": BALANCED, "preStopSeconds": 5}, (30, 5, 30)),

@@ -62,6 +62,8 @@ pub struct Config {
     pub mqtt: bool,
     /// Further lines of the edges' table `[mqtt]`.
     pub mqtt_settings: &'static str,
+    /// The edges' `drain_period_ms`. Default: not set.
+    pub drain_period_ms: Option<u64>,
     /// Makes edges also serve oneM2M, under its default names. Default: no.
     pub onem2m: bool,
     /// Further lines of the edges' `[onem2m]` section.
@@ -140,6 +142,7 @@ impl Default for Config {
             mid_address: "127.0.0.1".to_owned(),
             mqtt: false,
             mqtt_settings: "",
+            drain_period_ms: None,
             onem2m: false,
             onem2m_settings: "",
             coap: false,

@@ -249,6 +249,9 @@ fn handover_config(listen: &str, files: &Path) -> String {
 fn edge_config(config: &Config, http: &str, admin: &str, nodes: &[String], mid: &Mid) -> String {
     let mut text = format!("listen = {http:?}\nadmin = {admin:?}\nnodes = {nodes:?}\n");
     text.push_str(if config.tokens { "plaintext_credentials = true\n" } else { "open = true\n" });
+    if let Some(period) = config.drain_period_ms {
+        text.push_str(&format!("drain_period_ms = {period}\n"));
+    }
     if config.devices.is_some() {
         text.push_str(&format!("listen_tls = {:?}\n", mid.https));
     }

@@ -20,6 +20,7 @@ mod freezes;
 mod limits;
 mod listeners;
 mod many_topics;
+mod moved_topics;
 mod queues;
 mod quota;
 mod retention;

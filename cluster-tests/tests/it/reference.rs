@@ -3,6 +3,7 @@
 mod campaigns;
 mod clocks;
 mod dashboards;
+mod drain;
 mod failover;
 mod forwarding;
 mod full_storage;

@@ -255,6 +255,13 @@ groups:
         annotations:
           summary: An edge is not ready to accept requests. Its /readyz endpoint reports the reason.
           runbook: docs/runbooks.md#banyanedgenotready
+      - alert: BanyanEdgeConnectionsHigh
+        expr: banyan_edge_connections >= 0.9 * banyan_edge_connections_max
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The listener {{ $labels.listener }} of {{ $labels.instance }} has 90% of its connections. At the limit, new clients wait."
+          runbook: docs/runbooks.md#banyanedgeconnectionshigh
       - alert: BanyanRequestsRefused
         expr: |
           sum by (namespace) (rate(banyan_edge_requests_total{status="503"}[5m]))

@@ -51,9 +51,11 @@ edge:
   devices.wake_hook: 0.2.0
   devices.wake_password: 0.3.0
   devices.wake_user: 0.3.0
+  drain_period_ms: 0.5.0
   egress.reach=private: 0.3.0
   issuers: 0.5.0
   limits.identity_watches_max: 0.4.0
+  limits.proxied_listeners: 0.5.0
   limits.streams_max: 0.3.0
   mid.links: 0.2.0
   mqtt.age_days_max: 0.4.0

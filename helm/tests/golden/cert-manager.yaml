@@ -119,9 +119,7 @@ data:
 
     [limits]
     bodies_bytes_max = 134217728
-    handshakes_per_second = 0
-    source_connections_max = 0
-    source_half_open_max = 0
+    proxied_listeners = ["listen_tls"]
 
     [node_tls]
     ca = "/etc/banyan/tls/ca.crt"
@@ -207,7 +205,7 @@ spec:
   template:
     metadata:
       annotations:
-        checksum/config: f4ff484799dbfb550e78d634b851d3ffa6d2c1756fd458f27757bd7fbaeb0790
+        checksum/config: c7a4e5a7a7beb514d10c9f530a2666940fb0bca8caac90d5a955c65013e6a2af
       labels:
         app.kubernetes.io/component: edge
         app.kubernetes.io/instance: banyan

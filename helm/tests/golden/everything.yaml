@@ -117,9 +117,7 @@ data:
 
     [limits]
     bodies_bytes_max = 134217728
-    handshakes_per_second = 0
-    source_connections_max = 0
-    source_half_open_max = 0
+    proxied_listeners = ["listen"]
 
     [mid]
     certificate = "/etc/banyan/mid/tls.crt"
@@ -427,7 +425,7 @@ spec:
   template:
     metadata:
       annotations:
-        checksum/config: a66042fef815533c8c6aa5bcfdda04f6be030e840b37ccfd726cb7ba6cc4f109
+        checksum/config: 0dbc5bec0a92b44c0ca71863268f17c2a4422bd6a500c4f8218152ed28377a4b
       labels:
         app.kubernetes.io/component: edge
         app.kubernetes.io/instance: banyan

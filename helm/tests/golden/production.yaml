@@ -209,6 +209,7 @@ apiVersion: v1
 data:
   edge.toml: |
     admin = "0.0.0.0:9091"
+    drain_period_ms = 60000
     listen_tls = "0.0.0.0:8443"
     nodes = ["banyan-peers.scl.svc.cluster.local:7000"]
     open = false
@@ -221,6 +222,7 @@ data:
 
     [limits]
     bodies_bytes_max = 134217728
+    connections_max = 40000
     identity_watches_max = 200000
 
     [mid]
@@ -318,7 +320,7 @@ spec:
   template:
     metadata:
       annotations:
-        checksum/config: c50952cbbb1300731dc9872302b7ad4f22022ace78a7382515f2274edbe6e3fc
+        checksum/config: dd434e2e48b71b3b05c810f76cc666ac2c1023a4f5d8e2c57dffbcb9c0ca2b6d
       labels:
         app.kubernetes.io/component: edge
         app.kubernetes.io/instance: banyan
@@ -407,7 +409,7 @@ spec:
         seccompProfile:
           type: RuntimeDefault
       serviceAccountName: banyan-edge
-      terminationGracePeriodSeconds: 30
+      terminationGracePeriodSeconds: 90
       topologySpreadConstraints:
       - labelSelector:
           matchLabels:
@@ -462,6 +464,12 @@ spec:
       target:
         averageUtilization: 70
         type: Utilization
+    type: Resource
+  - resource:
+      name: memory
+      target:
+        averageValue: 400Mi
+        type: AverageValue
     type: Resource
   minReplicas: 3
   scaleTargetRef:

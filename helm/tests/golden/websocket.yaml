@@ -17,9 +17,7 @@ data:
 
     [limits]
     bodies_bytes_max = 134217728
-    handshakes_per_second = 0
-    source_connections_max = 0
-    source_half_open_max = 0
+    proxied_listeners = ["listen","mqtt.listen"]
 
     [mqtt]
     listen = "0.0.0.0:1883"
@@ -111,7 +109,7 @@ spec:
   template:
     metadata:
       annotations:
-        checksum/config: 14433b45181bf431957a3252749b3709173558f1bed0e2a728ebd04f0502890e
+        checksum/config: 1c4e1da3891e758a269f3b266ff047d4c434be6645bd4f148814c7bcb42a7690
       labels:
         app.kubernetes.io/component: edge
         app.kubernetes.io/instance: banyan

@@ -26,7 +26,7 @@ const LIMIT: Duration = Duration::from_secs(400);
 const SECRET: &str = "sixteen-byte-key";
 const WRONG: &str = "another-16-bytes";
 /// A new cluster moves some leaders after 10 s, which loses the events that they have not stored.
-const LEADERS_SETTLED_AFTER: Duration = Duration::from_secs(20);
+pub(super) const LEADERS_SETTLED_AFTER: Duration = Duration::from_secs(20);
 /// A leader stores a new event after 15 s.
 const STORED_AFTER: Duration = Duration::from_secs(20);
 /// Each device with its protocol, its problem, and a part of the cause.

@@ -1,15 +1,22 @@
 {{/* The edge settings, as JSON. Credentials are stored separately, in a Secret. */}}
 {{- define "banyan.edgeSettings" -}}
 {{- $edge := .Values.edge -}}
+{{- $seconds := include "banyan.edgeSeconds" . | fromJson -}}
 {{- $nodes := default (list (printf "%s:7000" (include "banyan.peers" .))) $edge.nodes -}}
 {{- $settings := dict "admin" (printf "%s:9091" .Values.listenAddress) "nodes" $nodes "open" $edge.open -}}
 {{- $_ := set $settings "egress" (dict "trusted" "/etc/ssl/certs/ca-certificates.crt") -}}
 {{- if $edge.trustedRoots -}}
 {{- $_ := set $settings.egress "trusted" "/etc/banyan/roots/ca-certificates.crt" -}}
 {{- end -}}
-{{- if or $edge.ingress.enabled $edge.httpRoute.enabled -}}
-{{- /* All clients share the proxy's source address, so disable the per-source limits. */ -}}
-{{- $_ := set $settings "limits" (dict "source_connections_max" 0 "source_half_open_max" 0 "handshakes_per_second" 0) -}}
+{{- /* The clients of a proxied listener share the proxy's source address. */ -}}
+{{- $proxied := list -}}
+{{- if or $edge.ingress.enabled $edge.httpRoute.enabled }}{{ $proxied = list (ternary "listen" "listen_tls" $edge.http.enabled) }}{{ end -}}
+{{- if semverCompare "<0.5.0" (include "banyan.programRelease" (dict "root" . "program" "edge")) -}}
+{{- /* These releases have the same limits for all listeners. */ -}}
+{{- if $proxied }}{{ $_ := set $settings "limits" (dict "source_connections_max" 0 "source_half_open_max" 0 "handshakes_per_second" 0) }}{{ end -}}
+{{- else -}}
+{{- if and (dig "mqtt" "enabled" false $edge) (dig "mqtt" "ingress" false $edge) }}{{ $proxied = append $proxied "mqtt.listen" }}{{ end -}}
+{{- if $proxied }}{{ $_ := set $settings "limits" (dict "proxied_listeners" $proxied) }}{{ end -}}
 {{- end -}}
 {{- with include "banyan.edgePublicUri" . -}}
 {{- $_ := set $settings "public_uri" . -}}
@@ -66,10 +73,9 @@
 {{- end -}}
 {{- if dig "coap" "enabled" false $edge -}}
 {{- /* kube-proxy keeps routing a UDP flow to the same pod until that pod is not ready. */ -}}
-{{- $seconds := include "banyan.edgeSeconds" . | fromJson -}}
 {{- $probe := default dict $edge.readinessProbe -}}
 {{- $untilUnready := mul (dig "periodSeconds" 10 $probe) (dig "failureThreshold" 3 $probe) -}}
-{{- $linger := min (add $untilUnready 5) (sub $seconds.grace $seconds.preStop | add -2) -}}
+{{- $linger := min (add $untilUnready 5) (sub $seconds.grace (add $seconds.preStop (div $seconds.periodMs 1000) 2)) -}}
 {{- $coap := dict "listen_dtls" (printf "%s:5684" .Values.listenAddress) "linger_ms" (mul $linger 1000) -}}
 {{- if $edge.coap.plaintext -}}
 {{- $_ := set $coap "listen" (printf "%s:5683" .Values.listenAddress) -}}
@@ -83,7 +89,9 @@
 {{- if $edge.console.secret -}}
 {{- $_ := set $settings "console" (dict "people" "/etc/banyan/console/people.toml" "read_only" $edge.console.readOnly) -}}
 {{- end -}}
-{{- mergeOverwrite $settings (include "banyan.config" $edge.config | fromJson) | toJson -}}
+{{- $settings = mergeOverwrite $settings (include "banyan.config" $edge.config | fromJson) -}}
+{{- if $settings.drain_period_ms }}{{ $_ := set $settings "drain_period_ms" $seconds.periodMs }}{{ end -}}
+{{- toJson $settings -}}
 {{- end -}}
 
 {{/* edge.toml. */}}

@@ -146,7 +146,7 @@ spec:
 {{- end -}}
 
 {{/* Edge startup and shutdown times in seconds: minReady, preStop, grace, and drain (part of grace). Explicit values take
-     precedence. */}}
+     precedence. periodMs is drain_period_ms, as far as the grace period leaves time for it. */}}
 {{- define "banyan.edgeSeconds" -}}
 {{- $edge := .Values.edge -}}
 {{- /* With the Local traffic policy, a load balancer sends to a machine until its health checks there fail. With the Cluster
@@ -156,7 +156,8 @@ spec:
 {{- $policy := default "Local" .service.spec.externalTrafficPolicy -}}
 {{- if and (ne .service.type "ClusterIP") (eq $policy "Local") }}{{ $isFound = true }}{{ end -}}
 {{- end -}}
-{{- $drain := div (default 10000 (include "banyan.config" $edge.config | fromJson).drain_timeout_ms) 1000 -}}
+{{- $config := include "banyan.config" $edge.config | fromJson -}}
+{{- $drain := div (default 10000 $config.drain_timeout_ms) 1000 -}}
 {{- $minReady := ternary 30 0 $isFound -}}
 {{- if not (kindIs "invalid" $edge.minReadySeconds) }}{{ $minReady = $edge.minReadySeconds }}{{ end -}}
 {{- $preStop := ternary 30 5 $isFound -}}
@@ -166,6 +167,8 @@ spec:
 {{- /* Use as much time as the configured grace period allows. */ -}}
 {{- $preStop = max 5 (min $preStop (sub $edge.terminationGracePeriodSeconds (add $drain 5))) -}}
 {{- end -}}
-{{- $grace := default (add $preStop $drain 15) $edge.terminationGracePeriodSeconds -}}
-{{- dict "minReady" $minReady "preStop" $preStop "grace" $grace "drain" $drain | toJson -}}
+{{- $periodMs := default 0 $config.drain_period_ms -}}
+{{- $grace := default (add $preStop (div $periodMs 1000) $drain 15) $edge.terminationGracePeriodSeconds -}}
+{{- $periodMs = max 0 (min $periodMs (mul 1000 (sub $grace (add $preStop $drain 5)))) -}}
+{{- dict "minReady" $minReady "preStop" $preStop "grace" $grace "drain" $drain "periodMs" $periodMs | toJson -}}
 {{- end -}}

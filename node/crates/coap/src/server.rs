@@ -271,7 +271,8 @@ impl Inbound for CoapListeners {
 
 fn serve_tcp(port: Port, server: &Arc<Server>, edge: &EdgeContext, tasks: &mut JoinSet<()>) {
     info!(address = %port.address, "{} accepts CoAP", port.setting);
-    let acceptor = banyan_net::Acceptor { handshakes_per_second: 0, ..edge.acceptor() };
+    let control = edge.control(&port);
+    let acceptor = banyan_net::Acceptor { handshakes_per_second: 0, ..edge.acceptor(&port) };
     let channel = edge.metrics.with_connection_counters(port.setting, Arc::new(Plain) as Arc<dyn Channel>);
     let server = Arc::clone(server);
     let stop = edge.stop.clone();
@@ -290,7 +291,7 @@ fn serve_tcp(port: Port, server: &Arc<Server>, edge: &EdgeContext, tasks: &mut J
                 }
             }
         };
-        acceptor.serve(port.into_listener(), stop.cancelled(), || {}, serve).await;
+        control.serve(acceptor, port.into_listener(), stop.cancelled(), || {}, serve).await;
     });
 }
 

@@ -19,9 +19,10 @@ use crate::{
 use banyan_console::Recorder;
 use banyan_http::{
     self as binding, Binding, Client, Relay, Server, ServerConfig, Service, identity::Identity,
+    internal::serve_controlled,
 };
 use banyan_model::{Scl, primitive::ReferencePoint};
-use banyan_net::{Acceptor, Channel, FairPool, RefusalCounters, tls};
+use banyan_net::{Acceptor, Channel, Drain, FairPool, ListenerControl, RefusalCounters, tls};
 use std::{
     io,
     net::SocketAddr,
@@ -33,7 +34,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// Listen backlog, unless the system's limit (`net.core.somaxconn`) is lower. When an edge stops, all its devices
+/// Listen backlog, unless the system's limit (`net.core.somaxconn`) is lower. When an edge fails, all its devices
 /// reconnect to the other edges at the same time.
 const BACKLOG: u32 = 65_535;
 
@@ -157,6 +158,8 @@ pub struct EdgeContext {
     pub point: ReferencePoint,
     /// True once the edge accepts requests.
     pub is_open: Arc<AtomicBool>,
+    /// Closes the TCP connections gradually. The edge keeps serving meanwhile, and stops afterward.
+    pub drain: Drain,
     /// Cancelled when the edge stops.
     pub stop: CancellationToken,
 }
@@ -168,17 +171,32 @@ impl EdgeContext {
         if is_optional { self.optional_tls.clone() } else { self.tls.clone() }
     }
 
-    /// Returns an acceptor with the configured connection limits, for a port that does not serve HTTP.
-    pub fn acceptor(&self) -> Acceptor {
+    /// Returns an acceptor with the connection limits of a port.
+    pub fn acceptor(&self, port: &Port) -> Acceptor {
         let limits = &self.config.limits;
-        Acceptor {
+        let acceptor = Acceptor {
             connections_max: limits.connections_max,
             source_connections_max: limits.source_connections_max,
             source_half_open_max: limits.source_half_open_max,
             handshakes_per_second: limits.handshakes_per_second,
             drain_timeout: millis(self.config.drain_timeout_ms),
             refused: Arc::clone(&self.metrics.refused),
+        };
+        if limits.proxied_listeners.iter().any(|proxied| proxied == port.setting) {
+            return Acceptor {
+                source_connections_max: 0,
+                source_half_open_max: 0,
+                handshakes_per_second: 0,
+                ..acceptor
+            };
         }
+        acceptor
+    }
+
+    /// Registers the metrics of a port's connection limit, and returns what serves the port.
+    pub fn control(&self, port: &Port) -> ListenerControl {
+        let full = self.metrics.add_connection_limit(port.setting, self.config.limits.connections_max);
+        ListenerControl { setting: port.setting, drain: self.drain.clone(), full }
     }
 
     /// Serves a port with the configured limits, and counts its connections.
@@ -190,25 +208,33 @@ impl EdgeContext {
         tasks: &mut JoinSet<()>,
     ) {
         let limits = &self.config.limits;
-        let drain_timeout = millis(self.config.drain_timeout_ms);
+        let Acceptor {
+            connections_max,
+            source_connections_max,
+            source_half_open_max,
+            handshakes_per_second,
+            drain_timeout,
+            refused,
+        } = self.acceptor(&port);
         let server = Server {
             config: ServerConfig {
-                connections_max: limits.connections_max,
+                connections_max,
                 header_bytes_max: limits.header_bytes_max,
                 idle_timeout: millis(limits.idle_timeout_ms),
                 header_timeout: millis(limits.header_timeout_ms),
                 answer_rate_min: limits.answer_rate_min,
-                source_connections_max: limits.source_connections_max,
-                source_half_open_max: limits.source_half_open_max,
-                handshakes_per_second: limits.handshakes_per_second,
+                source_connections_max,
+                source_half_open_max,
+                handshakes_per_second,
                 last_answers: drain_timeout / 5,
                 drain_timeout,
                 ..ServerConfig::default()
             },
             channel: self.metrics.with_connection_counters(port.setting, channel),
-            refused: Arc::clone(&self.metrics.refused),
+            refused,
         };
-        port.serve(server, service, self.stop.clone(), tasks);
+        let control = self.control(&port);
+        tasks.spawn(serve_controlled(server, control, port.listener, service, self.stop.clone()));
     }
 
     /// Counts the responses of services at a reference point, and records them for the console.

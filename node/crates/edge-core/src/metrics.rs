@@ -17,7 +17,7 @@ use banyan_console::Recorder;
 use banyan_metrics::{Counter, Gauge, Page, by, counters};
 use banyan_net::{Channel, RefusalCounters, tls::Certificates};
 use banyan_proto::v1::EdgeReport;
-use listener::{CountingChannel, Listener};
+use listener::{ConnectionLimit, CountingChannel, Listener};
 use parking_lot::Mutex;
 use requests::RequestCounters;
 use std::{
@@ -33,6 +33,7 @@ pub struct Metrics {
     /// One entry for each reference point and listener; locked only to add one, and for a scrape.
     request_counters: Mutex<Vec<Arc<RequestCounters>>>,
     listeners: Mutex<Vec<Arc<Listener>>>,
+    connection_limits: Mutex<Vec<ConnectionLimit>>,
     in_flight: Gauge,
     /// Counts rejections caused by the limits of the listeners and of the edge itself.
     pub refused: Arc<RefusalCounters>,
@@ -201,6 +202,13 @@ impl Metrics {
         Arc::new(CountingChannel { channel, listener })
     }
 
+    /// Adds a listener's connection limit to the page, and returns the counter of the connections that reach it.
+    pub(crate) fn add_connection_limit(&self, listener: &'static str, max: usize) -> Counter {
+        let reached = Counter::default();
+        self.connection_limits.lock().push(ConnectionLimit { listener, max, reached: reached.clone() });
+        reached
+    }
+
     pub(crate) fn count_unanswered(&self, why: &RequestError) {
         let FailureCounters { busy, unavailable, unknown, misunderstood } = &self.unanswered;
         match why {
@@ -259,6 +267,14 @@ impl Metrics {
         let listeners = self.listeners.lock().clone();
         let connections = listeners.iter().map(|listener| (listener.name, listener.connections.get()));
         page.gauges("edge_connections", "Open connections, by listener.", by("listener", connections))?;
+        let limits = self.connection_limits.lock().clone();
+        let maximums = limits.iter().map(|limit| (limit.listener, limit.max as u64));
+        page.gauges("edge_connections_max", "Connection limit, by listener.", by("listener", maximums))?;
+        page.counters(
+            "edge_listener_full",
+            "Accepted connections that reached or exceeded the connection limit, by listener.",
+            by("listener", limits.iter().map(|limit| (limit.listener, limit.reached.get()))),
+        )?;
         let handshakes = listeners.iter().flat_map(|listener| {
             let labels = move |result| [("listener", listener.name), ("result", result)];
             listener.handshakes.all().map(move |(result, count)| (labels(result), count.get()))

@@ -60,6 +60,9 @@ pub use banyan_mqtt::config::{Mqtt, RenamedTopic, RetentionRule, TopicSpace};
 pub use banyan_onem2m::config::OneM2m;
 pub use mid::{Ival, LinkSetting, Mid, NodeOfCertificate, SclOfAddress};
 
+/// The listeners that `limits.proxied_listeners` cannot affect.
+const UNPROXIABLE_LISTENERS: [&str; 4] = ["admin", "coap.listen", "coap.listen_dtls", "devices.listen_udp"];
+
 /// The settings of an edge.
 #[derive(Clone, Debug, Deserialize, Serialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
@@ -106,6 +109,9 @@ pub struct Config {
     /// How long a long poll waits for a message before it returns 408; `request_timeout_ms` does not apply. Proxies
     /// need a longer timeout. Default 30,000.
     pub poll_timeout_ms: u64,
+    /// Maximum time over which a stopping edge closes its connections, one after another, before `drain_timeout_ms` starts.
+    /// Default 0: all at once.
+    pub drain_period_ms: u64,
     /// Timeout for requests and deliveries in flight when the edge stops. Default 10,000.
     pub drain_timeout_ms: u64,
     /// Certificate and key for `listen_tls`.
@@ -159,6 +165,7 @@ impl Default for Config {
             worker_threads: 0,
             request_timeout_ms: 10_000,
             poll_timeout_ms: 30_000,
+            drain_period_ms: 0,
             drain_timeout_ms: 10_000,
             tls: None,
             node_tls: None,
@@ -427,6 +434,12 @@ impl Config {
         if limits.bodies_bytes_max < limits.body_bytes_max.saturating_add(1024) {
             let why = "must be at least limits.body_bytes_max plus 1 KiB";
             return Err(ConfigError::Setting { setting: "limits.bodies_bytes_max", why });
+        }
+        let mut proxiable = Config::listener_settings();
+        proxiable.retain(|listener| !UNPROXIABLE_LISTENERS.contains(&listener.as_str()));
+        if !limits.proxied_listeners.iter().all(|listener| proxiable.contains(listener)) {
+            let why = "must have the settings of TCP listeners other than admin, such as \"listen\" or \"mqtt.listen\"";
+            return Err(ConfigError::Setting { setting: "limits.proxied_listeners", why });
         }
         if limits.header_bytes_max < 8_192 {
             return Err(ConfigError::Setting {

@@ -14,7 +14,7 @@ use banyan_edge_core::{
 };
 use banyan_http::{Response, Server, ServerConfig, Service, identity::OpenMode};
 use banyan_metrics::{Program, RenderedPage};
-use banyan_net::Peer;
+use banyan_net::{Drain, Peer};
 use bytes::Bytes;
 use console::{OperatorBinding, OperatorHandler};
 use http::{HeaderMap, HeaderValue, Request, StatusCode, header};
@@ -76,6 +76,7 @@ impl Inbound for Operator {
             client: edge.client.clone(),
             metrics: Arc::clone(&edge.metrics),
             program: Program::new(env!("CARGO_PKG_NAME")),
+            drain: edge.drain.clone(),
             stop: edge.stop.clone(),
             is_open: Arc::clone(&edge.is_open),
             console,
@@ -99,6 +100,7 @@ struct Admin {
     client: Client,
     metrics: Arc<Metrics>,
     program: Program,
+    drain: Drain,
     stop: CancellationToken,
     /// True once the edge accepts requests.
     is_open: Arc<AtomicBool>,
@@ -108,7 +110,7 @@ struct Admin {
 impl Admin {
     /// Returns the reason why the edge cannot serve requests at the moment; `None` if it can.
     fn not_ready(&self) -> Option<String> {
-        if self.stop.is_cancelled() {
+        if self.drain.has_started() || self.stop.is_cancelled() {
             return Some("stopping".to_owned());
         }
         if !self.client.ready() {

@@ -23,7 +23,7 @@ use banyan_edge_core::{
 use banyan_http::{self as binding, Uplink};
 use banyan_model::{Scl, primitive::ReferencePoint};
 use banyan_mqtt::MqttListeners;
-use banyan_net::Channel;
+use banyan_net::{Channel, Drain};
 use banyan_onem2m::OneM2mApi;
 use futures_util::future::BoxFuture;
 use std::{
@@ -81,6 +81,7 @@ struct EdgeTasks {
     /// Cancelled when `tasks` have finished.
     stopped: CancellationToken,
     operator: JoinSet<()>,
+    drain: Drain,
     drain_timeout: Duration,
 }
 
@@ -187,8 +188,8 @@ impl Edge {
         Arc::clone(&self.metrics)
     }
 
-    /// Serves until `shutdown` resolves. The edge then stops accepting connections, drains requests and deliveries in
-    /// flight (for at most `drain_timeout_ms`), closes the egress streams and finally the admin port.
+    /// Serves until `shutdown` resolves. The edge then stops accepting connections, closes them (over `drain_period_ms`),
+    /// finishes requests and deliveries in flight (for at most `drain_timeout_ms`), closes the egress streams and finally the admin port.
     pub async fn serve(self, shutdown: impl Future<Output = ()>) -> Result<(), StartError> {
         let tasks = self.start()?;
         shutdown.await;
@@ -236,6 +237,7 @@ impl Edge {
             // Only a gateway has an uplink, and devices reach it over dIa.
             point: if uplink.is_some() { ReferencePoint::Dia } else { ReferencePoint::Mia },
             is_open: Arc::new(AtomicBool::new(false)),
+            drain: Drain::new(millis(config.drain_period_ms)),
             stop: CancellationToken::new(),
         };
         let stop = edge.stop.clone().drop_guard();
@@ -252,6 +254,7 @@ impl Edge {
         }
         let mut operator_tasks = JoinSet::new();
         operator.serve(&edge, &mut operator_tasks)?;
+        let drain = edge.drain.clone();
         let drain_timeout = millis(edge.config.drain_timeout_ms);
         inbound.push(Box::new(operator));
         tasks.spawn(start_accepting_requests(Startup { config, edge, inbound, uplink, addresses }));
@@ -266,7 +269,7 @@ impl Edge {
             admin = admin.map(display),
             "edge started"
         );
-        Ok(EdgeTasks { stop, tasks, stopped, operator: operator_tasks, drain_timeout })
+        Ok(EdgeTasks { stop, tasks, stopped, operator: operator_tasks, drain, drain_timeout })
     }
 }
 
@@ -274,6 +277,7 @@ impl EdgeTasks {
     fn stop(mut self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             info!("edge stopping");
+            self.drain.run().await;
             drop(self.stop);
             join(&mut self.tasks).await;
             self.stopped.cancel();

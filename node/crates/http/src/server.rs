@@ -12,7 +12,8 @@ use crate::{
     upgrade::Upgrade,
 };
 use banyan_net::{
-    Acceptor, ConnectionSlot, HalfOpen, NewConnection, Peer, RefusalCounters, Source,
+    Acceptor, ConnectionSlot, HalfOpen, ListenerControl, NewConnection, Peer, RefusalCounters, SlotDismissal,
+    Source,
     channel::{Channel, Plain, Stream},
     session::Session,
 };
@@ -167,20 +168,28 @@ impl Server {
             stop.await;
             token.cancel();
         };
-        tokio::join!(stop, self.serve_boxed(listener, Arc::new(service), token.clone()));
+        let control = ListenerControl::default();
+        tokio::join!(stop, self.serve_boxed(control, listener, Arc::new(service), token.clone()));
     }
 
     /// Nothing below this function is generic, so hyper's server is compiled once for all services (decision 48).
     fn serve_boxed(
         self,
+        control: ListenerControl,
         listener: TcpListener,
         service: Arc<dyn DynService>,
         stop: CancellationToken,
     ) -> BoxFuture<'static, ()> {
-        Box::pin(self.accept(listener, service, stop))
+        Box::pin(self.accept(control, listener, service, stop))
     }
 
-    async fn accept(self, listener: TcpListener, service: Arc<dyn DynService>, stop: CancellationToken) {
+    async fn accept(
+        self,
+        control: ListenerControl,
+        listener: TcpListener,
+        service: Arc<dyn DynService>,
+        stop: CancellationToken,
+    ) {
         let acceptor = self.acceptor();
         let (stopping, stopped) = watch::channel(false);
         let shared = Arc::new(ServerState { builder: self.builder(), server: self, service, stopped });
@@ -191,7 +200,7 @@ impl Server {
             let shared = Arc::clone(&shared);
             async move { connection(&shared, new).await }
         };
-        acceptor.serve(listener, stop.cancelled(), tell_connections, run).await;
+        control.serve(acceptor, listener, stop.cancelled(), tell_connections, run).await;
     }
 
     fn acceptor(&self) -> Acceptor {
@@ -230,6 +239,17 @@ impl Server {
             .keep_alive_timeout(config.handshake_timeout);
         builder
     }
+}
+
+/// Like [`Server::serve`], for a listener that an edge observes and drains.
+pub fn serve_controlled<S: Service>(
+    server: Server,
+    control: ListenerControl,
+    listener: TcpListener,
+    service: S,
+    stop: CancellationToken,
+) -> BoxFuture<'static, ()> {
+    server.serve_boxed(control, listener, Arc::new(service), stop)
 }
 
 struct ServerState {
@@ -300,7 +320,7 @@ async fn exchange(
                 open_request.end_handling();
                 slot.claim_for_source(Source::of(peer.address));
                 if can_announce_end
-                    && (open_request.is_last() || slot.is_displaced() || *shared.stopped.borrow())
+                    && (open_request.is_last() || slot.is_dismissed() || *shared.stopped.borrow())
                 {
                     response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
                 }
@@ -314,8 +334,7 @@ async fn exchange(
     let must_close = pin!(async {
         tokio::select! {
             () = closed(peer.session.as_deref()) => {}
-            () = stop_after_last_answers(shared) => {}
-            () = slot.displaced() => {}
+            () = dismissed(shared, &slot) => {}
             () = idle(&activity, config.idle_timeout) => {}
         }
     });
@@ -346,13 +365,13 @@ async fn overdue(
     slot: &ConnectionSlot,
 ) -> &'static str {
     // A live stream never ends by itself.
-    let displaced = async {
-        slot.displaced().await;
+    let dismissed = async {
+        slot.dismissed().await;
         sleep(config.drain_timeout).await;
     };
     tokio::select! {
         () = closed(peer.session.as_deref()) => "its session was closed",
-        () = displaced => "it exceeds its tenant's share",
+        () = dismissed => "it has not closed in time",
         () = idle(activity, LINGER) => "it is idle",
     }
 }
@@ -378,11 +397,17 @@ async fn serve_upgraded(Upgrade { pending, serve }: Upgrade) {
     }
 }
 
-/// Resolves when the server has stopped and busy clients have had time for a last response.
-async fn stop_after_last_answers(shared: &ServerState) {
-    // A dropped sender also means that the server has stopped.
-    let _ = shared.stopped.clone().wait_for(|stopped| *stopped).await;
-    sleep(shared.server.config.last_answers).await;
+/// Resolves when a connection is displaced, or when it must close for a stop and a busy client has had time for a last response.
+async fn dismissed(shared: &ServerState, slot: &ConnectionSlot) {
+    let mut stopped = shared.stopped.clone();
+    let is_stopping = tokio::select! {
+        // A dropped sender also means that the server has stopped.
+        _ = stopped.wait_for(|stopped| *stopped) => true,
+        dismissal = slot.dismissed() => dismissal == SlotDismissal::Drained,
+    };
+    if is_stopping {
+        sleep(shared.server.config.last_answers).await;
+    }
 }
 
 /// Resolves when the session that a connection belongs to is closed.

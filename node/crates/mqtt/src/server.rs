@@ -20,6 +20,7 @@ mod link;
 mod live;
 mod login;
 mod message;
+mod moved_topics;
 mod operation;
 mod reads;
 mod session;
@@ -43,6 +44,7 @@ use banyan_proto::v1;
 use batcher::{Batcher, Origin};
 use clients::Clients;
 use feed::Feeds;
+use moved_topics::MovedTopics;
 use std::{
     net::SocketAddr,
     sync::Arc,
@@ -95,6 +97,7 @@ struct Cluster {
     is_open: bool,
     scl: Scl,
     topics: Topics,
+    moved_topics: MovedTopics,
     /// The defaults for the resources that clients create.
     creation: v1::MqttCreation,
     queue: Option<v1::MqttQueueLimits>,
@@ -168,7 +171,8 @@ impl Inbound for MqttListeners {
         {
             let (Some(port), Some(mut channel)) = (port, channel) else { continue };
             info!(address = %port.address, "{} accepts MQTT", port.setting);
-            let mut acceptor = edge.acceptor();
+            let control = edge.control(&port);
+            let mut acceptor = edge.acceptor(&port);
             let is_proxied = self.settings.is_proxied(channel.shakes_hands());
             if is_proxied {
                 channel = Arc::new(Proxied(channel));
@@ -183,7 +187,7 @@ impl Inbound for MqttListeners {
             let stop = stop.clone();
             tasks.spawn(async move {
                 let serve = |new| session::serve(Arc::clone(&service), Arc::clone(&channel), new);
-                acceptor.serve(port.into_listener(), stop.cancelled(), || {}, serve).await;
+                control.serve(acceptor, port.into_listener(), stop.cancelled(), || {}, serve).await;
             });
         }
         tokio::spawn(stop.clone().run_until_cancelled_owned(self.topics.clone().follow_acls()));
@@ -198,6 +202,7 @@ impl Inbound for MqttListeners {
             is_open: edge.config.open,
             scl: cluster.scl().clone(),
             topics: self.topics.clone(),
+            moved_topics: MovedTopics::new(edge.client.clone()),
             creation: v1::MqttCreation {
                 parent_age_seconds_max: u64::from(self.settings.age_days_max) * 24 * 60 * 60,
                 with_application: true,

@@ -3,16 +3,16 @@
 //! A connection that exceeds a per-source limit is reset before any work is done for it.
 
 use crate::{
-    Rates, RefusalCounters, Source,
+    Drain, Rates, RefusalCounters, Source,
     slots::{SlotGuard, Slots},
     source::{SourceLimit, SourcePermit},
 };
 use banyan_metrics::Counter;
-use std::{io, net::SocketAddr, pin::pin, sync::Arc, time::Duration};
+use std::{convert::Infallible, io, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{
     net::{TcpListener, TcpStream},
-    task::JoinSet,
-    time::{sleep, timeout},
+    task::{JoinError, JoinSet},
+    time::{Instant, sleep, timeout},
 };
 use tracing::{debug, error, warn};
 
@@ -20,6 +20,9 @@ use tracing::{debug, error, warn};
 /// not toward the edge's budget. Data in flight is not limited, so distant clients keep their throughput.
 #[cfg(target_os = "linux")]
 const UNSENT_BYTES_MAX: u32 = 64 << 10;
+
+/// Minimum time between two warnings that a listener is full.
+const FULL_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Connection limits of a port.
 #[derive(Clone, Debug)]
@@ -39,6 +42,17 @@ pub struct Acceptor {
     pub drain_timeout: Duration,
     /// Counters for the connections that the limits reject.
     pub refused: Arc<RefusalCounters>,
+}
+
+/// How an edge observes and drains a listener. The fields of [`Acceptor`] are released, so they cannot include this.
+#[derive(Clone, Debug, Default)]
+pub struct ListenerControl {
+    /// The name of the listener's setting.
+    pub setting: &'static str,
+    /// Closes the listener and its connections before the edge stops.
+    pub drain: Drain,
+    /// Counts the connections that have reached or exceeded `connections_max`.
+    pub full: Counter,
 }
 
 /// A connection that was accepted, before its handshake.
@@ -66,24 +80,72 @@ impl Acceptor {
         stopping: impl FnOnce(),
         connection: impl Fn(NewConnection) -> F,
     ) {
-        let slots = Slots::new(self.connections_max);
-        let sources = Sources::new(&self);
+        ListenerControl::default().serve(self, listener, stop, stopping, connection).await;
+    }
+}
+
+impl ListenerControl {
+    /// Like [`Acceptor::serve`], and takes part in the drain.
+    pub async fn serve<F: Future<Output = ()> + Send + 'static>(
+        self,
+        acceptor: Acceptor,
+        listener: TcpListener,
+        stop: impl Future<Output = ()>,
+        stopping: impl FnOnce(),
+        connection: impl Fn(NewConnection) -> F,
+    ) {
         let mut connections = JoinSet::new();
-        let mut stop = pin!(stop);
+        let slots = Slots::new(acceptor.connections_max);
+        let mut drain = self.drain.join();
+        let serving = async {
+            tokio::select! {
+                () = drain.started() => {}
+                never = self.accept_all(&acceptor, listener, &slots, &mut connections, connection) => match never {},
+            }
+            drain.dismiss(&slots).await;
+            std::future::pending::<()>().await;
+        };
+        tokio::select! {
+            () = stop => {}
+            () = serving => {}
+        }
+        stopping();
+        let ended = async {
+            while let Some(ended) = connections.join_next().await {
+                log_panic(ended);
+            }
+        };
+        if timeout(acceptor.drain_timeout, ended).await.is_err() {
+            warn!(connections = connections.len(), "requests were still in flight when the server stopped");
+            connections.shutdown().await;
+        }
+    }
+
+    /// Accepts connections until the future is dropped, which closes the port.
+    async fn accept_all<F: Future<Output = ()> + Send + 'static>(
+        &self,
+        acceptor: &Acceptor,
+        listener: TcpListener,
+        slots: &Arc<Slots>,
+        connections: &mut JoinSet<()>,
+        connection: impl Fn(NewConnection) -> F,
+    ) -> Infallible {
+        let sources = Sources::new(acceptor);
+        let mut warned_at = None;
         loop {
             let accepted = tokio::select! {
-                () = &mut stop => break,
                 Some(ended) = connections.join_next(), if !connections.is_empty() => {
-                    if let Err(panic) = ended {
-                        error!(%panic, "a connection task failed");
-                    }
+                    log_panic(ended);
                     continue;
                 }
-                accepted = accept(&listener, &slots) => accepted,
+                accepted = accept(&listener, slots) => accepted,
             };
             match accepted {
                 Ok((socket, address, slot)) => match sources.admit(address) {
                     Ok((permit, half_open)) => {
+                        if slots.is_full() {
+                            self.report_full(acceptor.connections_max, &mut warned_at);
+                        }
                         let connection = connection(NewConnection { socket, address, half_open });
                         connections.spawn(slot.handle().scope(async move {
                             let _limits = (slot, permit);
@@ -107,14 +169,25 @@ impl Acceptor {
                 }
             }
         }
-        drop(listener);
-        stopping();
-        let drained =
-            timeout(self.drain_timeout, async { while connections.join_next().await.is_some() {} }).await;
-        if drained.is_err() {
-            warn!(connections = connections.len(), "requests were still in flight when the server stopped");
-            connections.shutdown().await;
+    }
+
+    fn report_full(&self, connections_max: usize, warned_at: &mut Option<Instant>) {
+        self.full.inc();
+        // The listeners that no edge controls have other settings.
+        if !self.setting.is_empty() && warned_at.is_none_or(|at| at.elapsed() >= FULL_WARNING_INTERVAL) {
+            *warned_at = Some(Instant::now());
+            warn!(
+                listener = self.setting,
+                connections_max,
+                "a listener is full, so new clients wait or displace others; add edges, or raise limits.connections_max"
+            );
         }
+    }
+}
+
+fn log_panic(ended: Result<(), JoinError>) {
+    if let Err(panic) = ended {
+        error!(%panic, "a connection task failed");
     }
 }
 

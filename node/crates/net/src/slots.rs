@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     sync::{
-        Arc,
+        Arc, Weak,
         atomic::{AtomicBool, Ordering},
     },
 };
@@ -35,6 +35,15 @@ pub(crate) struct Slots {
 #[derive(Clone, Debug, Default)]
 pub struct ConnectionSlot(Option<Arc<Slot>>);
 
+/// Why a connection must close.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SlotDismissal {
+    /// The listener is full, and another tenant needs the slot.
+    Displaced,
+    /// The edge is stopping.
+    Drained,
+}
+
 /// Frees a slot when it is dropped.
 pub(crate) struct SlotGuard(Arc<Slot>);
 
@@ -44,14 +53,21 @@ struct Slot {
     serial: u64,
     source: Mutex<Option<Source>>,
     is_authenticated: AtomicBool,
-    displaced: SetOnce<()>,
+    dismissal: SetOnce<SlotDismissal>,
+}
+
+#[derive(Debug)]
+struct Entry {
+    slot: Weak<Slot>,
+    /// A connection has no tenant before its first request, and after it was dismissed.
+    tenant: Option<TenantId>,
 }
 
 #[derive(Debug, Default)]
 struct Table {
     next_serial: u64,
-    /// Every open connection. It has no tenant before its first request, and after it was displaced.
-    open: HashMap<u64, Option<TenantId>>,
+    /// Every open connection.
+    open: HashMap<u64, Entry>,
     /// The connections that have a tenant. Their number never exceeds the capacity.
     assigned: BTreeMap<(TenantId, u64), Arc<Slot>>,
     counts: HashMap<TenantId, usize>,
@@ -81,14 +97,34 @@ impl Slots {
         let mut table = self.table.lock();
         let serial = table.next_serial;
         table.next_serial += 1;
-        table.open.insert(serial, None);
-        SlotGuard(Arc::new(Slot {
+        let slot = Arc::new(Slot {
             slots: Arc::clone(self),
             serial,
             source: Mutex::default(),
             is_authenticated: AtomicBool::new(false),
-            displaced: SetOnce::new(),
-        }))
+            dismissal: SetOnce::new(),
+        });
+        table.open.insert(serial, Entry { slot: Arc::downgrade(&slot), tenant: None });
+        SlotGuard(slot)
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.table.lock().open.len() >= self.capacity
+    }
+
+    /// Returns the serial numbers of the open connections.
+    pub(crate) fn oldest_first(&self) -> Vec<u64> {
+        let mut serials: Vec<u64> = self.table.lock().open.keys().copied().collect();
+        serials.sort_unstable();
+        serials
+    }
+
+    /// Tells a connection that the edge is stopping. Returns false if it has closed or is closing already.
+    pub(crate) fn drain(&self, serial: u64) -> bool {
+        let mut table = self.table.lock();
+        table.unassign(serial);
+        let slot = table.open.get(&serial).and_then(|entry| entry.slot.upgrade());
+        slot.is_some_and(|slot| slot.dismissal.set(SlotDismissal::Drained).is_ok())
     }
 }
 
@@ -149,15 +185,27 @@ impl ConnectionSlot {
     }
 
     /// Returns true if the connection must close.
+    pub fn is_dismissed(&self) -> bool {
+        self.0.as_ref().is_some_and(|slot| slot.dismissal.initialized())
+    }
+
+    /// Returns true if the connection must make room for another.
     pub fn is_displaced(&self) -> bool {
-        self.0.as_ref().is_some_and(|slot| slot.displaced.initialized())
+        self.0.as_ref().is_some_and(|slot| slot.dismissal.get() == Some(&SlotDismissal::Displaced))
     }
 
     /// Resolves when the connection must close.
-    pub async fn displaced(&self) {
+    pub async fn dismissed(&self) -> SlotDismissal {
         match &self.0 {
-            Some(slot) => *slot.displaced.wait().await,
+            Some(slot) => *slot.dismissal.wait().await,
             None => std::future::pending().await,
+        }
+    }
+
+    /// Resolves when the connection must close because the edge is stopping.
+    pub async fn drained(self) {
+        if self.dismissed().await != SlotDismissal::Drained {
+            std::future::pending().await
         }
     }
 
@@ -170,19 +218,22 @@ impl Slot {
     fn assign(self: &Arc<Slot>, tenant: TenantId, is_authenticated: bool) {
         let mut table = self.slots.table.lock();
         // A request can outlive its connection.
-        let is_closing = self.displaced.initialized() || !table.open.contains_key(&self.serial);
+        let is_closing = self.dismissal.initialized() || !table.open.contains_key(&self.serial);
         if is_closing || self.is_authenticated.fetch_or(is_authenticated, Ordering::Relaxed) {
             return;
         }
         table.unassign(self.serial);
-        table.open.insert(self.serial, Some(tenant));
+        table.open.insert(self.serial, Entry { slot: Arc::downgrade(self), tenant: Some(tenant) });
         table.assigned.insert((tenant, self.serial), Arc::clone(self));
         let own = table.count(tenant, 1);
         if table.assigned.len() > self.slots.capacity {
             let larger = table.newest_of_largest(own).filter(|_| is_authenticated);
             let displaced = Arc::clone(larger.unwrap_or(self));
             table.unassign(displaced.serial);
-            displaced.displaced.set(()).expect("a displaced connection is never assigned again");
+            displaced
+                .dismissal
+                .set(SlotDismissal::Displaced)
+                .expect("a dismissed connection is never assigned again");
         }
         self.slots.changed.notify_one();
     }
@@ -196,7 +247,7 @@ impl Table {
     }
 
     fn unassign(&mut self, serial: u64) {
-        if let Some(tenant) = self.open.get_mut(&serial).and_then(Option::take) {
+        if let Some(tenant) = self.open.get_mut(&serial).and_then(|entry| entry.tenant.take()) {
             self.assigned.remove(&(tenant, serial));
             self.count(tenant, -1);
         }
@@ -253,6 +304,16 @@ mod tests {
     fn a_client_without_a_credential_is_displaced_but_displaces_nobody() {
         assert_eq!(remaining(3, "bbb?"), "bbb");
         assert_eq!(remaining(3, "???a"), "??a");
+    }
+
+    #[test]
+    fn a_drained_connection_is_not_displaced_as_well() {
+        let slots = Slots::new(2);
+        let open = [slots.open(), slots.open(), slots.open()];
+        open[..2].iter().for_each(|guard| guard.handle().claim(|| TenantId::named("b")));
+        assert_eq!([slots.drain(1), slots.drain(1)], [true, false]);
+        open[2].handle().claim(|| TenantId::named("a"));
+        assert_eq!(open.each_ref().map(|guard| guard.handle().is_dismissed()), [false, true, false]);
     }
 
     #[test]

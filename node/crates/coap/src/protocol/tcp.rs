@@ -1,7 +1,7 @@
 //! CoAP over TCP (RFC 8323).
 
 use super::{Code, Link, Message, Server, link::Route, tcp_connection::Connection};
-use banyan_net::{ConnectionSlot, HalfOpen, Source, Stream};
+use banyan_net::{ConnectionSlot, HalfOpen, SlotDismissal, Source, Stream};
 use bytes::{Bytes, BytesMut};
 use std::{
     io,
@@ -61,9 +61,13 @@ impl Server {
             let slot = ConnectionSlot::current();
             let result = tokio::select! {
                 result = end.run_until_cancelled(self.read(reader, &connection, half_open)) => result,
-                () = displaced(&slot, address) => {
+                dismissal = dismissed(&slot, address) => {
                     let link = Link::new(Arc::clone(&self.endpoint), Route::Tcp(Arc::clone(&connection)));
-                    Some(link.send(&Message::diagnostic(ABORT, ConnectionSlot::DISPLACED)).map_err(io::Error::other))
+                    let last = match dismissal {
+                        SlotDismissal::Displaced => Message::diagnostic(ABORT, ConnectionSlot::DISPLACED),
+                        SlotDismissal::Drained => Message::diagnostic(RELEASE, "the edge is stopping"),
+                    };
+                    Some(link.send(&last).map_err(io::Error::other))
                 }
             };
             end.cancel();
@@ -139,15 +143,15 @@ impl Server {
     }
 }
 
-/// Resolves when the connection must make room for another. A peer that sends no authenticated request soon counts
-/// toward the share of its source.
-async fn displaced(slot: &ConnectionSlot, address: SocketAddr) {
-    if tokio::time::timeout(FIRST_MESSAGE_TIMEOUT, slot.displaced()).await.is_err() {
+/// Resolves when the connection must close. A peer that sends no authenticated request soon counts toward the share of its source.
+async fn dismissed(slot: &ConnectionSlot, address: SocketAddr) -> SlotDismissal {
+    if tokio::time::timeout(FIRST_MESSAGE_TIMEOUT, slot.dismissed()).await.is_err() {
         slot.claim_for_source(Source::of(address));
-        slot.displaced().await;
     }
+    let dismissal = slot.dismissed().await;
     // The requests in flight can still get their responses.
     tokio::time::sleep(LINGER).await;
+    dismissal
 }
 
 /// Returns the Abort for a missing CSM or a critical signaling option, of which none is defined (RFC 8323 3.3, 5.2).

@@ -28,8 +28,8 @@ use banyan_model::{
     readings::{MeasuredInstance, READINGS, ReadingsQuery, ReadingsRequest},
     restored::NameEpoch,
 };
-use banyan_net::{FairPermit, TenantId, TenantMemory};
-use futures_util::{Stream, StreamExt, stream};
+use banyan_net::{ConnectionSlot, FairPermit, TenantId, TenantMemory};
+use futures_util::{FutureExt, Stream, StreamExt, stream};
 use opening::OpeningQueues;
 use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep};
@@ -63,9 +63,6 @@ struct Watch {
     beginning: Position,
     /// The last instance that the client has received. With `None`, no instance is skipped.
     last: Option<EventId>,
-    /// An event that contains only the start position. It is sent first, so that a client whose connection breaks
-    /// before the first instance can resume without missing any.
-    first: Option<LiveEvent>,
     _permit: FairPermit,
     _open: GaugeGuard<Gauge>,
 }
@@ -79,7 +76,13 @@ impl LiveStreams {
     /// Counts a stream as open while it exists, and ends it when the edge stops.
     pub(super) fn counted<S: Stream>(&self, stream: S) -> impl Stream<Item = S::Item> + use<S> {
         let open = GaugeGuard::of(self.open.clone());
-        stream.take_until(self.stop.clone().cancelled_owned()).inspect(move |_| _ = &open)
+        stream.take_until(self.stopped()).inspect(move |_| _ = &open)
+    }
+
+    /// Resolves when the edge stops, or drains the connection of the current request.
+    fn stopped(&self) -> impl Future<Output = ()> + use<> {
+        let drained = ConnectionSlot::current().drained();
+        self.stop.clone().run_until_cancelled_owned(drained).map(drop)
     }
 }
 
@@ -109,6 +112,7 @@ pub(super) async fn watch(
         }
     };
     let container = request.target.parent().unwrap_or_default();
+    // This event has only the start position, so that a client whose connection breaks before the first instance misses none.
     let first = last.map(|id| LiveEvent { id, missed: 0, content: None });
     let open = GaugeGuard::of(forwarder.live.open.clone());
     let mut watch = Watch {
@@ -119,7 +123,6 @@ pub(super) async fn watch(
         observer: None,
         beginning,
         last,
-        first,
         _permit: permit,
         _open: open,
     };
@@ -131,10 +134,8 @@ pub(super) async fn watch(
         }
         opened => watch.wait_or_fail(opened)?,
     }
-    Ok(LiveStream::new(stream::unfold(watch, |mut watch| async {
-        let event = watch.next().await?;
-        Some((event, watch))
-    })))
+    let events = stream::unfold(watch, |mut watch| async { Some((watch.next_event().await, watch)) });
+    Ok(LiveStream::new(stream::iter(first.map(Ok)).chain(events.take_until(forwarder.live.stopped()))))
 }
 
 /// Returns the instance that arrived last; `None` if the container is empty.
@@ -214,15 +215,7 @@ impl Watch {
         Ok(())
     }
 
-    /// Waits for the next instance; `None` when the edge stops.
-    async fn next(&mut self) -> Option<Result<LiveEvent, LiveEnd>> {
-        if let Some(first) = self.first.take() {
-            return Some(Ok(first));
-        }
-        let stop = self.forwarder.live.stop.clone();
-        stop.run_until_cancelled(self.next_event()).await
-    }
-
+    /// Waits for the next instance.
     async fn next_event(&mut self) -> Result<LiveEvent, LiveEnd> {
         let refused =
             |response: ResponsePrimitive| LiveEnd::Refused(Refusal::new(response.status, response.info));

@@ -21,7 +21,7 @@ use banyan_http::{
     sending_ended,
 };
 use banyan_model::{Path, RequestPrimitive, ResponsePrimitive, StatusCode};
-use banyan_net::FairPermit;
+use banyan_net::{ConnectionSlot, FairPermit};
 use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -62,6 +62,7 @@ impl Polls {
             reply = self.ask(client, &request) => reply,
             // The client polls again through another edge.
             () = self.stop.cancelled() => (no_message(), None),
+            () = ConnectionSlot::current().drained() => (no_message(), None),
             () = sending_ended(HALF_CLOSE_TIMEOUT) => (no_message(), None),
         };
         match reply {

@@ -53,6 +53,9 @@ pub struct Limits {
     /// Maximum TLS handshakes per second from one network (IPv4 /24, IPv6 /64), with bursts of twice as many; excess
     /// connections are reset. Default 1,000; 0 disables the limit.
     pub handshakes_per_second: u32,
+    /// TCP listeners behind a proxy that hides client addresses, such as `["listen"]`. `source_connections_max`,
+    /// `source_half_open_max` and `handshakes_per_second` do not apply to them. Default: none.
+    pub proxied_listeners: Vec<String>,
     /// Maximum requests per second from one source, with bursts of twice as many; excess requests get 429. Default 0:
     /// no limit.
     pub source_requests_per_second: u32,
@@ -84,6 +87,7 @@ impl Default for Limits {
             source_connections_max: 5_000,
             source_half_open_max: 1_024,
             handshakes_per_second: 1_000,
+            proxied_listeners: Vec::new(),
             source_requests_per_second: 0,
             identity_requests_per_second: 0,
             tenant_requests_per_second: 0,

@@ -1,7 +1,7 @@
 //! Counts handshake results and open connections.
 
 use super::{GaugeGuard, RateLimitedLog};
-use banyan_metrics::{Gauge, counters};
+use banyan_metrics::{Counter, Gauge, counters};
 use banyan_net::{AcceptFuture, Channel, Stream, tls};
 use std::{
     io,
@@ -22,6 +22,14 @@ pub(super) struct Listener {
     pub(super) connections: Gauge,
     pub(super) handshakes: Handshakes,
     pub(super) log: RateLimitedLog,
+}
+
+/// The connection limit of one listener.
+#[derive(Clone, Debug)]
+pub(super) struct ConnectionLimit {
+    pub(super) listener: &'static str,
+    pub(super) max: usize,
+    pub(super) reached: Counter,
 }
 
 counters! {
@@ -69,7 +77,7 @@ impl Channel for CountingChannel {
 }
 
 /// Counts a handshake's result when it is dropped.
-struct Outcome<'a>(&'a banyan_metrics::Counter);
+struct Outcome<'a>(&'a Counter);
 
 impl Drop for Outcome<'_> {
     fn drop(&mut self) {

@@ -48,6 +48,11 @@ fn the_error_names_the_invalid_setting() {
         (&format!("{VALID}open = true\ncolour = \"red\""), "unknown field `colour`"),
         (&format!("{VALID}open = true\n[limits]\ncolour = 1"), "unknown field `colour`"),
         (&format!("{VALID}open = true\n[limits]\nheader_bytes_max = 100"), "limits.header_bytes_max"),
+        (&format!("{VALID}open = true\n[limits]\nproxied_listeners = ['https']"), "limits.proxied_listeners"),
+        (
+            &format!("{VALID}open = true\n[limits]\nproxied_listeners = ['coap.listen']"),
+            "limits.proxied_listeners",
+        ),
         (&format!("{VALID}open = true\n[limits]\nbodies_bytes_max = 100"), "limits.bodies_bytes_max"),
         (
             &format!("{VALID}open = true\nrequest_timeout_ms = 0"),

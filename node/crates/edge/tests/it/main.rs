@@ -2,6 +2,7 @@
 
 mod console;
 mod guard;
+mod listeners;
 mod listing;
 mod live;
 mod mid;

@@ -30,7 +30,7 @@ use crate::{
 };
 use banyan_edge_core::{guard::CredentialWatch, metrics::GaugeGuard, presence::Connected};
 use banyan_model::Entity;
-use banyan_net::{Channel, ConnectionSlot, NewConnection, Share};
+use banyan_net::{Channel, ConnectionSlot, NewConnection, Share, SlotDismissal};
 use banyan_proto::v1::TraceDirection;
 use socket2::SockRef;
 use std::{
@@ -165,7 +165,7 @@ impl Session {
         let mut credential_ended = pin!(credential.ended());
         let mut stopped = pin!(stop.cancelled());
         let slot = ConnectionSlot::current();
-        let mut displaced = pin!(slot.displaced());
+        let mut dismissed = pin!(slot.dismissed());
         let mut timer = pin!(tokio::time::sleep(FINISH_TIMEOUT));
         poll_fn(|context| {
             // The credential is checked first, so that nothing is delivered after it has become invalid.
@@ -173,10 +173,11 @@ impl Session {
                 self.report("", CREDENTIAL_ENDED);
                 return Poll::Ready(Ending::Revoked(CREDENTIAL_ENDED));
             }
-            if stopped.as_mut().poll(context).is_ready() {
+            let dismissal = dismissed.as_mut().poll(context);
+            if dismissal == Poll::Ready(SlotDismissal::Drained) || stopped.as_mut().poll(context).is_ready() {
                 return Poll::Ready(Ending::Closed(DisconnectReason::ServerShuttingDown, ""));
             }
-            if displaced.as_mut().poll(context).is_ready() {
+            if dismissal.is_ready() {
                 self.report("", ConnectionSlot::DISPLACED);
                 return Poll::Ready(Ending::Closed(
                     DisconnectReason::QuotaExceeded,

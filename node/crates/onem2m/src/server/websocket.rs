@@ -19,7 +19,7 @@ use banyan_edge_core::{
 use banyan_http::{Response, identity::CredentialWatch};
 use banyan_model::Entity;
 use banyan_net::{
-    ConnectionSlot, Peer, Share, Stream, TenantId,
+    ConnectionSlot, Peer, Share, SlotDismissal, Stream, TenantId,
     websocket::{CloseCode, CloseReason, MessageSocket},
 };
 use bytes::Bytes;
@@ -42,6 +42,7 @@ const PING_INTERVAL: Duration = Duration::from_secs(30);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long the edge tries to send its close frame.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+const STOPPING: CloseReason = Some((CloseCode::Restart, "the edge is stopping"));
 
 /// A message with the memory that it uses.
 type ParsedMessage = (Result<Primitive, OneM2mResponse>, Share);
@@ -159,13 +160,16 @@ impl Connection {
             if current.is_none() {
                 current = self.next_request();
             }
-            let is_reading = parsing.is_none() && self.requests.len() < QUEUED_MAX && !slot.is_displaced();
+            let is_reading = parsing.is_none() && self.requests.len() < QUEUED_MAX && !slot.is_dismissed();
             tokio::select! {
                 biased;
                 // Nothing is executed or delivered after the credential has become invalid.
                 () = self.credential.ended() => return Err(Some((CloseCode::Policy, "the credential is no longer valid"))),
-                () = stop.cancelled(), if current.is_none() => return Err(Some((CloseCode::Restart, "the edge is stopping"))),
-                () = slot.displaced(), if current.is_none() && parsing.is_none() => return Err(Some((CloseCode::Again, ConnectionSlot::DISPLACED))),
+                () = stop.cancelled(), if current.is_none() => return Err(STOPPING),
+                dismissal = slot.dismissed(), if current.is_none() && parsing.is_none() => return Err(match dismissal {
+                    SlotDismissal::Displaced => Some((CloseCode::Again, ConnectionSlot::DISPLACED)),
+                    SlotDismissal::Drained => STOPPING,
+                }),
                 Some(Reply { text, application, .. }) = OptionFuture::from(current.as_mut()) => {
                     current = None;
                     self.route_to(application.filter(|_| self.client.entity.is_none()));

@@ -22,7 +22,7 @@ use banyan_registry::{
 use bytes::Bytes;
 use prost::Message;
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, HashSet},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -308,7 +308,15 @@ impl RequestRouter {
         }
         self.mask_events(shard, &mut devices, deadline).await?;
         if report.is_last {
-            devices.extend(state.lock().presence.stop_edge(report.edge, now_ms));
+            let mut remaining = state.lock().presence.stop_edge(report.edge, now_ms);
+            // The last report itself has the events of the connections that the edge has just drained.
+            let is_drained = |device: &&v1::DeviceEvents| {
+                device.events.iter().any(|event| event.cause() == v1::DeviceEventCause::EdgeStopped)
+            };
+            let drained: HashSet<&str> =
+                devices.iter().filter(is_drained).map(|device| &*device.name).collect();
+            remaining.retain(|device| !drained.contains(&*device.name));
+            devices.extend(remaining);
         }
         self.add_events(shard, devices).await?;
         let mut state = state.lock();

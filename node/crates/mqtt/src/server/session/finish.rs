@@ -90,10 +90,13 @@ impl Session {
             | Ending::Fenced(DisconnectReason::SessionTakenOver) => {
                 (&counters.taken_over, Cause::TakenOver, "")
             }
-            // The edge's last report ends the connections of all its devices.
-            Ending::Closed(DisconnectReason::ServerShuttingDown, _) => {
+            // The edge's last report ends the connections of all its remaining devices.
+            Ending::Closed(DisconnectReason::ServerShuttingDown, _) if self.service.stop.is_cancelled() => {
                 counters.by_edge.inc();
                 return;
+            }
+            Ending::Closed(DisconnectReason::ServerShuttingDown, _) => {
+                (&counters.by_edge, Cause::EdgeStopped, "")
             }
             Ending::Closed(_, why) | Ending::Revoked(why) => (&counters.by_edge, Cause::ClosedByEdge, why),
             Ending::Fenced(_) => {

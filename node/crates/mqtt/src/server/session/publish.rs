@@ -178,6 +178,7 @@ impl Session {
         destination: Destination,
         exactly_once: Option<NonZeroU16>,
     ) -> Written {
+        self.cluster.moved_topics.check(&self.topics, &message.topic, &destination);
         let sender = self.subscriptions.sender_if_needed();
         let content = classify(&mut self.publisher.classifier, message, &destination);
         let mut publish = self.operation(message, content, destination, sender);
