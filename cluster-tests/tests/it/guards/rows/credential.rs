@@ -68,7 +68,7 @@ impl<'a> Trial<'a> {
             self.closes().await
         } else {
             sleep(GRACE).await;
-            let result = self.client.resume(&self.account.container).await;
+            let result = unless_busy(async || self.client.resume(&self.account.container).await).await;
             let is_rejected = result.as_ref().is_err_and(is_end);
             require(is_rejected, || format!("the open connection or session continues: {result:?}"))
         }
