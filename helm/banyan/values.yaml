@@ -419,6 +419,10 @@ edge:
     annotations: {}
     # -- Routes the path `/mqtt` to MQTT over WebSocket. Requires `edge.mqtt.ingress`.
     mqtt: false
+  # @schema {items: {enum: [listen, listen_tls, mid.listen_psk, mid.listen_bootstrap, mid.listen_tls, devices.listen, devices.listen_tls, mqtt.listen, mqtt.listen_tls, coap.listen_tcp, coap.listen_dtls], type: string}}
+  # -- Further listeners whose client addresses a proxy or load balancer hides, by their settings: `[mqtt.listen_tls]`. They have no
+  # [limits per client address](../../docs/kubernetes.md#limits-per-client-address).
+  proxiedListeners: []
   console:
     # -- Secret with `people.toml`, which lists the [console](../../docs/console.md) users; empty: the console is disabled.
     secret: ""

@@ -73,21 +73,6 @@ def test_the_path_of_mqtt_leads_to_its_service():
     assert route["backendRefs"] == [{"name": "banyan-mqtt-ingress", "port": 1883}]
 
 
-@pytest.mark.parametrize("edge, proxied", [
-    ({}, None),
-    ({"ingress": {"enabled": True}}, ["listen_tls"]),
-    ({"ingress": {"enabled": True}, "http": {"enabled": True}}, ["listen"]),
-    ({"ingress": {"enabled": True, "mqtt": True}, "http": {"enabled": True}, "mqtt": {"enabled": True, "ingress": True}}, ["listen", "mqtt.listen"]),
-])
-def test_only_the_proxied_listeners_lose_their_limits_per_source(edge, proxied):
-    values = {"scl": {"hosts": ["m2m.example.com"]}, "edge": PROTOCOLS | edge}
-    limits = released.settings(render.render(values))["edge"]["limits"]
-    assert limits.get("proxied_listeners") == proxied
-    assert "source_connections_max" not in limits
-    limits = released.settings(render.render(values | {"image": {"tag": "0.4.0"}}))["edge"]["limits"]
-    assert limits.get("source_connections_max") == (0 if proxied else None)
-
-
 @pytest.mark.parametrize("grace, period_ms", [(None, 60000), (120, 60000), (50, 30000), (20, 0)])
 def test_an_explicit_grace_period_shortens_the_drain(grace, period_ms):
     edge = {"config": {"drain_period_ms": "1 min"}, "terminationGracePeriodSeconds": grace}

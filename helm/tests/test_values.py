@@ -177,6 +177,7 @@ EXAMPLES = {
     "edge.devices.mixedService": True,
     "edge.autoscaling.metrics": [{"type": "changed"}],
     "edge.extraPorts": [{"name": "changed", "port": 1}],
+    "edge.proxiedListeners": ["listen_tls"],
     "edge.service.nodePorts": {"https": 30000},
     "edge.mid.service.nodePorts": {"mid-psk": 30000},
     "edge.devices.service.nodePorts": {"stun": 30000},

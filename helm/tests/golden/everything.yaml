@@ -117,7 +117,7 @@ data:
 
     [limits]
     bodies_bytes_max = 134217728
-    proxied_listeners = ["listen"]
+    proxied_listeners = ["listen","listen_tls"]
 
     [mid]
     certificate = "/etc/banyan/mid/tls.crt"
@@ -425,7 +425,7 @@ spec:
   template:
     metadata:
       annotations:
-        checksum/config: 0dbc5bec0a92b44c0ca71863268f17c2a4422bd6a500c4f8218152ed28377a4b
+        checksum/config: 41fad8f2ae6238004940ed3b6e24b1bb5cfc0adabbd2d3ebcbc6f27fdb78e94e
       labels:
         app.kubernetes.io/component: edge
         app.kubernetes.io/instance: banyan

@@ -17,7 +17,7 @@ data:
 
     [limits]
     bodies_bytes_max = 134217728
-    proxied_listeners = ["listen","mqtt.listen"]
+    proxied_listeners = ["listen","listen_tls","mqtt.listen"]
 
     [mqtt]
     listen = "0.0.0.0:1883"
@@ -109,7 +109,7 @@ spec:
   template:
     metadata:
       annotations:
-        checksum/config: 1c4e1da3891e758a269f3b266ff047d4c434be6645bd4f148814c7bcb42a7690
+        checksum/config: 144d80dd8fe62101009404af99eabc0729e31239d4c18a32e484709c98f458bd
       labels:
         app.kubernetes.io/component: edge
         app.kubernetes.io/instance: banyan

@@ -8,16 +8,6 @@
 {{- if $edge.trustedRoots -}}
 {{- $_ := set $settings.egress "trusted" "/etc/banyan/roots/ca-certificates.crt" -}}
 {{- end -}}
-{{- /* The clients of a proxied listener share the proxy's source address. */ -}}
-{{- $proxied := list -}}
-{{- if or $edge.ingress.enabled $edge.httpRoute.enabled }}{{ $proxied = list (ternary "listen" "listen_tls" $edge.http.enabled) }}{{ end -}}
-{{- if semverCompare "<0.5.0" (include "banyan.programRelease" (dict "root" . "program" "edge")) -}}
-{{- /* These releases have the same limits for all listeners. */ -}}
-{{- if $proxied }}{{ $_ := set $settings "limits" (dict "source_connections_max" 0 "source_half_open_max" 0 "handshakes_per_second" 0) }}{{ end -}}
-{{- else -}}
-{{- if and (dig "mqtt" "enabled" false $edge) (dig "mqtt" "ingress" false $edge) }}{{ $proxied = append $proxied "mqtt.listen" }}{{ end -}}
-{{- if $proxied }}{{ $_ := set $settings "limits" (dict "proxied_listeners" $proxied) }}{{ end -}}
-{{- end -}}
 {{- with include "banyan.edgePublicUri" . -}}
 {{- $_ := set $settings "public_uri" . -}}
 {{- end -}}
@@ -90,6 +80,9 @@
 {{- $_ := set $settings "console" (dict "people" "/etc/banyan/console/people.toml" "read_only" $edge.console.readOnly) -}}
 {{- end -}}
 {{- $settings = mergeOverwrite $settings (include "banyan.config" $edge.config | fromJson) -}}
+{{- $limits := include "banyan.edgeSourceLimits" (dict "root" . "settings" $settings) | fromJson -}}
+{{- range $name, $value := default dict $settings.limits }}{{ $_ := set $limits $name $value }}{{ end -}}
+{{- $_ := set $settings "limits" $limits -}}
 {{- if $settings.drain_period_ms }}{{ $_ := set $settings "drain_period_ms" $seconds.periodMs }}{{ end -}}
 {{- toJson $settings -}}
 {{- end -}}
