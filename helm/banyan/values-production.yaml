@@ -25,7 +25,7 @@ edge:
     metrics:
       - type: Resource
         resource: {name: cpu, target: {type: Utilization, averageUtilization: 70}}
-      # Quiet devices use memory, but no CPU. At this target, two edges have room for the connections of a third.
+      # Quiet devices use memory, but no CPU. At this target, two edges have capacity for the connections of a third.
       - type: Resource
         resource: {name: memory, target: {type: AverageValue, averageValue: 400Mi}}
   config:
@@ -33,11 +33,8 @@ edge:
     drain_period_ms: 60000
     # Prevents a gateway from registering another gateway's address.
     mid: {links: own}
-    limits:
-      # The connections of each listener. Change it together with the memory limit (docs/kubernetes.md).
-      connections_max: 40000
-      # The MQTT subscriptions of all devices that share a login.
-      identity_watches_max: 200000
+    # The MQTT subscriptions of all devices that share a login.
+    limits: {identity_watches_max: 200000}
     mqtt:
       # New MQTT topics delete their messages after this many days. 0 keeps them.
       age_days_max: 90
@@ -52,6 +49,8 @@ edge:
   resources:
     requests: {cpu: "1", memory: 1Gi}
     limits: {memory: 1Gi}
+  # With 1 GiB, each listener accepts 40,000 connections.
+  connectionsFromMemory: true
 
 tls: {source: certManager}
 networkPolicy: {enabled: true}

@@ -462,6 +462,8 @@ edge:
   resources:
     requests: {cpu: 250m, memory: 512Mi}
     limits: {memory: 512Mi}
+  # -- Raises `limits.connections_max` to [what fits into the memory limit](../../docs/kubernetes.md#scale-the-edges): 40,000 for 1 GiB.
+  connectionsFromMemory: false
   # -- Deployment update strategy.
   updateStrategy:
     type: RollingUpdate

@@ -93,3 +93,24 @@ def test_the_notes_name_the_public_listeners_with_and_without_limits():
     assert "Listeners with limits per client address: mqtt.listen_tls." in text
     assert "outside the cluster without limits per client address: mqtt.listen (" in text
     assert "per client address" not in notes(INGRESS) + notes({"mqtt": MQTT})
+
+
+@pytest.mark.parametrize("memory, configured, connections", [
+    ("1Gi", {}, 40_000),
+    ("2Gi", {}, 101_000),
+    ("0.75Gi", {}, 24_000),
+    ("800M", {}, 24_000),
+    ("1e9", {}, 35_000),
+    (1 << 30, {}, 40_000),
+    ("512Mi", {}, None),
+    ("128Mi", {}, None),
+    (None, {}, None),
+    ("1Gi", {"bodies_bytes_max": "512 MiB"}, 16_000),
+    ("1Gi", {"connections_max": 5_000}, 5_000),
+])
+def test_the_production_values_allow_the_connections_that_fit_into_memory(memory, configured, connections):
+    production = render.values_of("production")
+    production["edge"]["resources"]["limits"]["memory"] = memory
+    production["edge"]["config"]["limits"] |= configured
+    for objects in (render.render(production), render.old_render(production)):
+        assert released.settings(objects)["edge"]["limits"].get("connections_max") == connections

@@ -69,3 +69,23 @@
 {{- toJson $limits -}}
 {{- end -}}
 {{- end -}}
+
+{{/* `connections_max` for the edge's memory limit, as JSON. Arguments: root, settings.
+
+     An edge needs its budget for bodies, up to 230 MiB under overload, and 17 KiB for each connection (docs/benchmarks.md). If that
+     leaves less than the edge's default of 10,000, the default stays, as in earlier releases. */}}
+{{- define "banyan.edgeConnectionLimit" -}}
+{{- $memory := get (default dict (get (default dict .root.Values.edge.resources) "limits")) "memory" -}}
+{{- $bodies := default 268435456 (get (default dict .settings.limits) "bodies_bytes_max") -}}
+{{- $free := sub (include "banyan.bytes" $memory) (add $bodies (mul 230 1048576)) -}}
+{{- $connections := mul (div $free (mul 17 1024 1000)) 1000 -}}
+{{- toJson (ternary (dict "connections_max" $connections) dict (gt $connections 10000)) -}}
+{{- end -}}
+
+{{/* Converts a Kubernetes quantity, such as 1.5Gi, 800M or 1e9, to bytes. An absent quantity is 0. */}}
+{{- define "banyan.bytes" -}}
+{{- $text := toString (default 0 .) -}}
+{{- $suffix := regexFind "[a-zA-Z]*$" $text -}}
+{{- $units := dict "" 1 "m" 0.001 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 -}}
+{{- mulf (trimSuffix $suffix $text | float64) (default 0 (get $units $suffix)) | int64 -}}
+{{- end -}}

@@ -80,7 +80,9 @@
 {{- $_ := set $settings "console" (dict "people" "/etc/banyan/console/people.toml" "read_only" $edge.console.readOnly) -}}
 {{- end -}}
 {{- $settings = mergeOverwrite $settings (include "banyan.config" $edge.config | fromJson) -}}
-{{- $limits := include "banyan.edgeSourceLimits" (dict "root" . "settings" $settings) | fromJson -}}
+{{- $context := dict "root" . "settings" $settings -}}
+{{- $limits := include "banyan.edgeSourceLimits" $context | fromJson -}}
+{{- if $edge.connectionsFromMemory }}{{ $limits = merge $limits (include "banyan.edgeConnectionLimit" $context | fromJson) }}{{ end -}}
 {{- range $name, $value := default dict $settings.limits }}{{ $_ := set $limits $name $value }}{{ end -}}
 {{- $_ := set $settings "limits" $limits -}}
 {{- if $settings.drain_period_ms }}{{ $_ := set $settings "drain_period_ms" $seconds.periodMs }}{{ end -}}
