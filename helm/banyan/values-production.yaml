@@ -29,7 +29,7 @@ edge:
       - type: Resource
         resource: {name: memory, target: {type: AverageValue, averageValue: 400Mi}}
   config:
-    # A stopping edge closes its connections over up to this time, so that devices do not all reconnect at once.
+    # A stopping edge closes its connections over up to this period, so that devices do not all reconnect at the same time.
     drain_period_ms: 60000
     # Prevents a gateway from registering another gateway's address.
     mid: {links: own}

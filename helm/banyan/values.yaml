@@ -479,7 +479,8 @@ edge:
   preStopSeconds:
   # @schema {type: [integer, "null"], minimum: 1}
   # -- Seconds allowed for an edge to shut down. Must cover `edge.preStopSeconds` and the draining of requests in flight
-  # (`drain_timeout_ms`, 10 s), and shortens `drain_period_ms` to the remaining time; empty: the sum of all three plus 15 s.
+  # (`drain_timeout_ms`, 10 s), and shortens `drain_period_ms` to the remaining time, with a warning in the notes; empty: the
+  # sum of all three plus 15 s.
   terminationGracePeriodSeconds:
   podDisruptionBudget:
     # -- Prevents evictions from stopping all edges at the same time. Not created for a single edge.

@@ -79,6 +79,16 @@ def test_an_explicit_grace_period_shortens_the_drain(grace, period_ms):
     assert released.settings(render.render({"edge": edge}))["edge"]["drain_period_ms"] == period_ms
 
 
+@pytest.mark.parametrize("service, shortened_ms, needed", [("ClusterIP", 20000, 80), ("LoadBalancer", 0, 105)])
+def test_notes_name_the_grace_period_that_a_shortened_drain_needs(service, shortened_ms, needed):
+    edge = {"config": {"drain_period_ms": "1 min"}, "service": {"type": service}}
+    short = edge | {"terminationGracePeriodSeconds": 40}
+    assert f"from 60000 to {shortened_ms} (remove edge.terminationGracePeriodSeconds, or raise it to {needed})" in notes({"edge": short})
+    assert "from 60000 to 59000" in notes({"edge": edge | {"terminationGracePeriodSeconds": needed - 1}})
+    for unshortened in (edge, edge | {"terminationGracePeriodSeconds": needed}, short | {"image": {"tag": "0.4.0"}}):
+        assert "shortens" not in notes({"edge": unshortened})
+
+
 def test_a_sign_on_proxy_reaches_the_console():
     objects = render.render(render.values_of("everything"))
     assert objects["Service/banyan-console"]["spec"]["ports"][0]["targetPort"] == "admin"

@@ -146,7 +146,8 @@ spec:
 {{- end -}}
 
 {{/* Edge startup and shutdown times in seconds: minReady, preStop, grace, and drain (part of grace). Explicit values take
-     precedence. periodMs is drain_period_ms, as far as the grace period leaves time for it. */}}
+     precedence. periodMs is drain_period_ms, as far as the grace period leaves time for it, and fullGrace is the shortest grace period
+     that leaves time for all of it. */}}
 {{- define "banyan.edgeSeconds" -}}
 {{- $edge := .Values.edge -}}
 {{- /* With the Local traffic policy, a load balancer sends to a machine until its health checks there fail. With the Cluster
@@ -161,14 +162,14 @@ spec:
 {{- $minReady := ternary 30 0 $isFound -}}
 {{- if not (kindIs "invalid" $edge.minReadySeconds) }}{{ $minReady = $edge.minReadySeconds }}{{ end -}}
 {{- $preStop := ternary 30 5 $isFound -}}
-{{- if not (kindIs "invalid" $edge.preStopSeconds) -}}
-{{- $preStop = $edge.preStopSeconds -}}
-{{- else if $edge.terminationGracePeriodSeconds -}}
+{{- if not (kindIs "invalid" $edge.preStopSeconds) }}{{ $preStop = $edge.preStopSeconds }}{{ end -}}
+{{- $periodMs := default 0 $config.drain_period_ms -}}
+{{- $fullGrace := add $preStop (div (add $periodMs 999) 1000) $drain 5 -}}
+{{- if and (kindIs "invalid" $edge.preStopSeconds) $edge.terminationGracePeriodSeconds -}}
 {{- /* Use as much time as the configured grace period allows. */ -}}
 {{- $preStop = max 5 (min $preStop (sub $edge.terminationGracePeriodSeconds (add $drain 5))) -}}
 {{- end -}}
-{{- $periodMs := default 0 $config.drain_period_ms -}}
 {{- $grace := default (add $preStop (div $periodMs 1000) $drain 15) $edge.terminationGracePeriodSeconds -}}
 {{- $periodMs = max 0 (min $periodMs (mul 1000 (sub $grace (add $preStop $drain 5)))) -}}
-{{- dict "minReady" $minReady "preStop" $preStop "grace" $grace "drain" $drain "periodMs" $periodMs | toJson -}}
+{{- dict "minReady" $minReady "preStop" $preStop "grace" $grace "drain" $drain "periodMs" $periodMs "fullGrace" $fullGrace | toJson -}}
 {{- end -}}
