@@ -17,6 +17,7 @@ kubernetes_validate.utils.schema_contents = cache(kubernetes_validate.utils.sche
 def pytest_addoption(parser):
     parser.addoption("--bless", action="store_true", help="rewrite the README's table, values.schema.json, the dashboards and the golden renders")
     parser.addoption("--release", action="store_true", help="keep today's renders as those of the chart's version, once it is released")
+    parser.addoption("--package", metavar="DIRECTORY", help="write the packaged chart to this absolute path")
     parser.addoption("--unhurried", action="store_true", help="run the pods with the chart's own periods")
 
 
