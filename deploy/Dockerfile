@@ -3,6 +3,7 @@
 #     docker build -f deploy/Dockerfile --target node -t banyan:0.5.0 .
 #     docker build -f deploy/Dockerfile --target edge -t banyan-edge:0.5.0 .
 #
+# `--build-arg BANYAN_COMMIT=$(git rev-parse HEAD)` puts the commit into their labels and into `--version`.
 # `--platform linux/arm64` builds them for that architecture. There is no `syntax=` line, because every engine's built-in frontend
 # is sufficient.
 
@@ -29,6 +30,7 @@ RUN if [ "$TARGETARCH" != "$BUILDARCH" ]; then cross="$GCC libc6-dev-$TARGETARCH
     && rustup target add "$CARGO_BUILD_TARGET"
 WORKDIR /banyan
 COPY . .
+ARG BANYAN_COMMIT
 # Cache mounts keep build artifacts outside the layers, so rebuilds are incremental.
 RUN --mount=type=cache,target=/usr/local/cargo/registry,sharing=locked \
     --mount=type=cache,target=/banyan/target,sharing=locked \
@@ -47,9 +49,11 @@ RUN assemble /programs/banyan /node && assemble /programs/banyan-edge /edge
 
 FROM scratch AS node
 ARG VERSION=0.5.0
+ARG BANYAN_COMMIT
 LABEL org.opencontainers.image.title="banyan" \
       org.opencontainers.image.description="Node, gateway and CLI for Banyan, a replicated ETSI M2M Service Capability Layer" \
       org.opencontainers.image.version="$VERSION" \
+      org.opencontainers.image.revision="$BANYAN_COMMIT" \
       org.opencontainers.image.licenses="Apache-2.0"
 COPY --from=system /node /
 ENV PATH=/usr/bin
@@ -58,9 +62,11 @@ ENTRYPOINT ["/usr/bin/banyan"]
 
 FROM scratch AS edge
 ARG VERSION=0.5.0
+ARG BANYAN_COMMIT
 LABEL org.opencontainers.image.title="banyan-edge" \
       org.opencontainers.image.description="Edge server for Banyan, a replicated ETSI M2M Service Capability Layer" \
       org.opencontainers.image.version="$VERSION" \
+      org.opencontainers.image.revision="$BANYAN_COMMIT" \
       org.opencontainers.image.licenses="Apache-2.0"
 COPY --from=system /edge /
 ENV PATH=/usr/bin

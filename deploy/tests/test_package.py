@@ -2,13 +2,14 @@
 
 import json
 import os
+import re
 import subprocess
 import tarfile
 import time
 from pathlib import Path
 
 import pytest
-from conftest import DEPLOY, PROGRAMS, VERSION, run
+from conftest import DEPLOY, PROGRAMS, ROOT, VERSION, run
 
 
 @pytest.fixture(scope="module")
@@ -34,7 +35,7 @@ def test_checksums_cover_all_files(package):
     run("sha256sum", "--check", "SHA256SUMS", cwd=package)
 
 
-def test_images_start_their_binary(package):
+def test_images_start_their_binary_and_name_their_commit(package):
     for program in ("banyan", "banyan-edge"):
         (archive,) = package.glob(f"{program}-{VERSION}-*.oci.tar")
         with tarfile.open(archive) as image:
@@ -45,6 +46,7 @@ def test_images_start_their_binary(package):
             (manifest,) = json.load(image.extractfile("./index.json"))["manifests"]
             config = blob(blob(manifest["digest"])["config"]["digest"])["config"]
         assert (config["Entrypoint"], config["User"]) == ([f"/usr/bin/{program}"], "65532:65532")
+        assert config["Labels"]["org.opencontainers.image.revision"].removesuffix("-dirty") == run("git", "rev-parse", "HEAD", cwd=ROOT).strip()
 
 
 @pytest.fixture(scope="module")
@@ -81,6 +83,11 @@ def test_a_new_system_runs_the_demo(inside):
     finally:
         dev.terminate()
         dev.wait(30)
+
+
+def test_a_new_system_runs_the_demo_command_of_the_readme(inside):
+    (arguments,) = re.findall(r"`cargo run -- ([^`]*--demo[^`]*)`", (ROOT / "README.md").read_text())
+    assert "every response was as expected" in run(*inside, "banyan", *arguments.split())
 
 
 def test_a_new_system_runs_three_nodes_and_an_edge(inside):
