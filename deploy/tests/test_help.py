@@ -19,6 +19,7 @@ SCRIPTS = [
     "deploy/compile",
     "deploy/inventory",
     "deploy/package",
+    "deploy/release",
     "docs/build",
     "docs/clients/generated/check",
     "docs/clients/python/check",
