@@ -24,5 +24,9 @@ annotations:
       description: A monitor, alerts, a network policy and an optional service account for the exporter.
     - kind: added
       description: Settings accept units. The webhook token and the password for connection requests can come from Secrets.
+    - kind: added
+      description: edge.proxiedListeners turns off the limits per client address, and edge.connectionsFromMemory raises the connection limit.
+    - kind: changed
+      description: With an Ingress or HTTPRoute, listeners on their own load balancer have limits per client address.
     - kind: fixed
       description: Edges with an older image keep their DTLS keys, and the CA of cert-manager keeps its key at renewal.
