@@ -93,6 +93,7 @@ def test_the_notes_name_the_public_listeners_with_and_without_limits():
     assert "Listeners with limits per client address: mqtt.listen_tls." in text
     assert "outside the cluster without limits per client address: mqtt.listen (" in text
     assert "per client address" not in notes(INGRESS) + notes({"mqtt": MQTT})
+    assert "per client address" not in notes(INGRESS | {"mqtt": MQTT | {"proxyProtocol": True}})
 
 
 @pytest.mark.parametrize("memory, configured, connections", [

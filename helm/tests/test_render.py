@@ -148,7 +148,7 @@ def test_notes_name_what_is_there(name, objects):
         assert f"{kind}/{thing}" in [key.lower() for key in objects]
 
 
-@pytest.mark.parametrize("name, warnings", [("defaults", 0), ("dev", 4), ("no-persistence", 1), ("everything", 0)])
+@pytest.mark.parametrize("name, warnings", [("defaults", 0), ("dev", 4), ("no-persistence", 1), ("everything", 1)])
 def test_notes_warn(name, warnings):
     assert render.files(render.values_of(name))["banyan/templates/NOTES.txt"].count("WARNING: ") == warnings
 
