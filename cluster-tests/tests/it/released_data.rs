@@ -107,7 +107,7 @@ impl Scl {
 /// Creates the resources with the binaries of a new release, and archives the data directory and the representations.
 async fn keep(programs: Binaries) {
     let version = Command::new(&programs.node).arg("--version").output().expect("the program runs").stdout;
-    let version = String::from_utf8_lossy(&version).split_whitespace().last().expect("a version").to_owned();
+    let version = String::from_utf8_lossy(&version).split_whitespace().nth(1).expect("a version").to_owned();
     let dir = tempfile::tempdir().expect("a temporary directory");
     let contact = TcpListener::bind(CONTACT).await.expect("the loopback has this address");
     let mut scl = Scl::start(&programs, dir.path()).await;
