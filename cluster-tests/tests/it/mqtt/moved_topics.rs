@@ -1,6 +1,6 @@
 //! An edge warns of topics whose container has changed since release 0.3.0, unless a rule keeps it.
 
-use banyan_testkit::wait::until;
+use banyan_testkit::wait::eventually;
 use cluster_tests::cluster::Config;
 
 use super::connect::Connect;
@@ -20,12 +20,20 @@ fn a_topic_with_an_outer_slash_is_reported_once_if_its_former_container_exists()
         };
         for edge in [0, 1] {
             let mut client = Connect::new("meter").open(cluster.mqtt(edge)).await;
-            for topic in ["home/power", "/home/new", "/home/power", "/home/power", "home/power/"] {
-                client.publish(topic, &edge.to_string()).await;
+            client.publish("home/power", &edge.to_string()).await;
+            client.publish("/home/power", &edge.to_string()).await;
+            // New topics do not use up the checks.
+            for number in 0..110 {
+                client.publish(&format!("/home/new/{number}"), "0").await;
             }
-            until("the last topic is reported", || warnings(edge, "home/power/") == 1).await;
+            eventually(LIMIT, async || {
+                client.publish("home/power/", "0").await;
+                (warnings(edge, "home/power/") == 1).then_some(()).ok_or("not reported")
+            })
+            .await;
+            client.publish("/home/power", &edge.to_string()).await;
         }
-        let counts = [warnings(0, "/home/power"), warnings(0, "/home/new"), warnings(1, "/home/power")];
+        let counts = [warnings(0, "/home/power"), warnings(0, "/home/new/0"), warnings(1, "/home/power")];
         assert_eq!(counts, [1, 0, 0]);
         assert_eq!(stored(&cluster, "home/power").await, ["0", "1", "1", "1"]);
     });
