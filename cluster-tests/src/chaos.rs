@@ -108,6 +108,7 @@ pub async fn run(binaries: &Binaries, options: Options, seed: &Seed) -> Report {
         power_cuts: true,
         planted: planted.filter(|name| *name != CORRUPTING_RELAY),
         lan: lan.clone(),
+        keys: true,
         ..cluster_config()
     };
     let mut archive_dir = tempfile::tempdir().expect("a temporary directory");
@@ -245,6 +246,7 @@ impl Run<'_> {
         let onem2m = OneM2m::start(&context).await;
         let devices = Devices::start(&context);
         let lwm2m = Lwm2m::start(&context).await;
+        let secure_lwm2m = Lwm2m::start_secure(&context).await;
         let wills = Wills::start(&context).await;
         let streams = Streams::start(&context).await;
         let feeds = Feeds::start(&context, &subscriber, &host, self.has_relays).await;
@@ -286,6 +288,7 @@ impl Run<'_> {
         onem2m.end(self).await;
         devices.end(self).await;
         lwm2m.end(self).await;
+        secure_lwm2m.end(self).await;
         gateway.end(self).await;
         // The wills are checked after the other clients, because those of a killed edge may not be due yet.
         wills.end(self).await;

@@ -17,6 +17,7 @@ pub mod collector;
 pub mod cwmp_box;
 pub mod device;
 pub mod disk;
+pub mod dtls;
 pub mod fake;
 pub mod fault;
 pub mod file_server;

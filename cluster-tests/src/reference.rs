@@ -127,7 +127,11 @@ impl Installation {
         if options.cluster_binaries.is_some() {
             // Release 0.4.0 would reject these settings.
             for node in &installation.nodes {
-                node.edit_settings(|settings| assert!(settings.remove("policy").is_some()));
+                node.edit_settings(|settings| {
+                    assert!(
+                        ["policy", "metrics_name_binary"].iter().all(|key| settings.remove(*key).is_some())
+                    );
+                });
             }
             for edge in &installation.edges {
                 edge.edit_settings(|settings| {
@@ -205,7 +209,8 @@ impl Installation {
     /// Removes the gateway's settings that release 0.4.0 does not know, so that the gateway serves plain HTTP.
     pub fn use_gateway_settings_of_0_4(&self) {
         self.gateway.edit_settings(|settings| {
-            let unknown = ["listen_tls", "plain_forms", "tls", "policy", "mqtt", "egress"];
+            let unknown =
+                ["listen_tls", "plain_forms", "tls", "policy", "mqtt", "egress", "metrics_name_binary"];
             settings.retain(|key, _| !unknown.contains(&key));
             settings.insert("listen".to_owned(), format!("{}:8080", self.gateway.host).into());
         });

@@ -367,7 +367,7 @@ edge:
       # -- Service annotations.
       annotations: {}
       # @schema {free: service}
-      # -- Additional Service spec fields, as in `edge.service.spec`. A DTLS session exists on only one edge, so keep
+      # -- Additional Service spec fields, as in `edge.service.spec`. Moving a DTLS session between edges is costly, so keep
       # `sessionAffinity`, except on AWS, which rejects it (use `values-aws.yaml`).
       spec: {sessionAffinity: ClientIP}
       # @schema {propertyNames: {enum: [coap-dtls, coap-udp]}, additionalProperties: {type: integer, minimum: 1, maximum: 65535}}

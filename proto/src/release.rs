@@ -175,8 +175,10 @@ pub enum LaterFeature {
     ImportedMessages,
     /// The histories of devices, edits of presets, LwM2M wildcards in presets, and the registry's rules for imported facts,
     /// outdated results, removed logins and blocks that outlast a new secret. Also secret values, enrollment, the results of
-    /// campaigns, and their encrypted arguments.
+    /// campaigns, their encrypted arguments, and bootstrap keys.
     FleetOperations,
+    /// DTLS sessions in the shards: `dtls` in the registry's log entries and queries, and their records.
+    DtlsSessions,
 }
 
 impl LaterFeature {
@@ -206,6 +208,7 @@ impl LaterFeature {
         LaterFeature::LongNames,
         LaterFeature::ImportedMessages,
         LaterFeature::FleetOperations,
+        LaterFeature::DtlsSessions,
     ];
 
     /// Returns the name under which the feature is stored, sent and shown.
@@ -235,6 +238,7 @@ impl LaterFeature {
             LaterFeature::LongNames => "long-names",
             LaterFeature::ImportedMessages => "imported-messages",
             LaterFeature::FleetOperations => "fleet-operations",
+            LaterFeature::DtlsSessions => "dtls-sessions",
         }
     }
 
@@ -264,7 +268,8 @@ impl LaterFeature {
             | LaterFeature::RejectedEntries
             | LaterFeature::LongNames
             | LaterFeature::ImportedMessages
-            | LaterFeature::FleetOperations => "0.5.0",
+            | LaterFeature::FleetOperations
+            | LaterFeature::DtlsSessions => "0.5.0",
         }
     }
 

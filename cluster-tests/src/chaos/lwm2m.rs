@@ -1,8 +1,10 @@
 //! An LwM2M meter that notifies confirmably while it changes ports and edges, and an operator that sends it commands.
-//! Every value must be stored once with its time, and no command may run twice or succeed without running.
+//! Every value must be stored once with its time, and no command may run twice or succeed without running. Over DTLS, the meter has one
+//! session throughout, in which no nonce may be repeated.
 
 mod meter;
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
@@ -17,12 +19,14 @@ use super::report::Tally;
 use super::round_context::{RoundContext, SERVES_WITHIN, is_running, until_success};
 use super::{EDGES, Run};
 use crate::device::Device;
+use crate::dtls::Session;
 use crate::oracle::{Answer, judge};
 use meter::{EXECUTABLE, FIRST_TIME, Meter};
 
 const NOTIFY_DELAY: Duration = Duration::from_millis(300);
 /// Number of values after which the meter gets a command, and changes its port and its edge.
 const VALUES_PER_VISIT: u32 = 8;
+const KEY: &str = "sixteen-byte-key";
 
 pub(super) struct Lwm2m {
     task: JoinHandle<Result<Workload, String>>,
@@ -41,9 +45,34 @@ struct Workload {
 
 impl Lwm2m {
     pub(super) async fn start(context: &RoundContext<'_>) -> Lwm2m {
-        let name = format!("r{}-lwm2m", context.round);
         let edges = (0..EDGES).map(|edge| context.cluster.coap(edge).udp.parse().expect("an address"));
-        let meter = timeout(SERVES_WITHIN, Meter::register(&name, edges.collect())).await;
+        Lwm2m::start_with(context, &format!("r{}-lwm2m", context.round), edges.collect(), None).await
+    }
+
+    pub(super) async fn start_secure(context: &RoundContext<'_>) -> Lwm2m {
+        let name = format!("r{}-dtls", context.round);
+        let mut operator = context.device("/m2m");
+        let device = json!({"protocol": "lwm2m", "password": KEY}).to_string();
+        until_success(&name, async || {
+            match judge(
+                &operator.request("PUT", &format!("/m2m/devices/{name}"), &[], device.as_bytes()).await,
+            ) {
+                Answer::Acknowledged => Ok(()),
+                answer => Err(format!("{answer:?}")),
+            }
+        })
+        .await;
+        let edges = (0..EDGES).map(|edge| context.cluster.coap(edge).dtls.parse().expect("an address"));
+        Lwm2m::start_with(context, &name, edges.collect(), Some(Session::new(&name, KEY.as_bytes()))).await
+    }
+
+    async fn start_with(
+        context: &RoundContext<'_>,
+        name: &str,
+        edges: Vec<SocketAddr>,
+        dtls: Option<Session>,
+    ) -> Lwm2m {
+        let meter = timeout(SERVES_WITHIN, Meter::register(name, edges, dtls)).await;
         let mut workload = Workload {
             meter: meter.expect("the LwM2M meter is observed in time").expect("the LwM2M meter is accepted"),
             operator: context.device("/m2m"),
@@ -112,6 +141,12 @@ impl Workload {
         let path = "containers/temperature/readings?format=csv";
         check_readings(&until_success(path, async || self.get(path).await).await, self.meter.values)?;
         run.report.count_checked("LwM2M values stored once with their times", self.meter.values as usize);
+        if let Some(session) = &self.meter.dtls {
+            run.report.count_checked("DTLS records with unique nonces", session.nonces.check()?);
+            if session.nonces.with_planted_repetition().check().is_ok() {
+                return Err("the checker has missed a planted nonce".to_owned());
+            }
+        }
         for (number, path) in self.commands.clone().into_iter().enumerate() {
             let has_succeeded = match path {
                 Some(path) => is_success(&until_success(&path, async || self.get(&path).await).await),

@@ -9,10 +9,10 @@ import time
 import unittest
 from pathlib import Path
 
-from aiocoap import ACK, NON
+from aiocoap import ACK, NON, RST
 from cluster import ClusterTest, http
 from meter import OBSERVED, SENT, Meter, provision
-from wire import udp_socket
+from wire import reply, udp_socket
 
 SIZES = [int(size) for size in os.environ.get("DEVICES", "1000,10000").split(",")]
 # Messages per second. Both builds get the same rate, because a higher one fills Raft batches and costs less per message.
@@ -20,6 +20,7 @@ RATE = int(os.environ.get("RATE", "500"))
 TURNS = int(os.environ.get("TURNS", "5"))
 IS_SECURE = {"dtls": True, "udp": False}[os.environ.get("TRANSPORT", "dtls")]
 CONCURRENT_REGISTRATIONS = 32
+LEASE_RECORDS = 17
 VALUES = 'banyan_edge_lwm2m_events_total{event="values"}'
 
 
@@ -40,7 +41,7 @@ class Build:
     def __init__(self, test, directory):
         class Cluster(ClusterTest):
             binary = Path(directory) / "banyan"
-            edge_settings = "limits.handshakes_per_second = 0\ncoap.awake_ms = 93000"
+            edge_settings = "limits.handshakes_per_second = 0\ncoap.awake_ms = 93000\ncoap.sessions_max = 1_000_000"
 
         test.addCleanup(Cluster.doClassCleanups)
         Cluster.setUpClass()
@@ -79,6 +80,9 @@ class Build:
                 self.meters.append(meter)
                 await meter.update()
                 assert await meter.until(lambda meter=meter: {OBSERVED, SENT} <= meter.observations.keys(), 120), f"{meter.name} is not observed"
+                # Spreads the renewals of the DTLS leases evenly over the turns.
+                for _ in range(number % LEASE_RECORDS):
+                    meter.send(reply(meter.request, mtype=RST))
 
         await asyncio.gather(*(register() for _ in range(CONCURRENT_REGISTRATIONS)))
         await self.settle()

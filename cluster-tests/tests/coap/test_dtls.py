@@ -29,7 +29,7 @@ class Authority:
         (directory / "number").write_text("01\n")
         (directory / "ca.cnf").write_text(
             "[ca]\ndefault_ca=own\n[own]\ndatabase=index\ncrlnumber=number\ncertificate=ca.pem\nprivate_key=ca.key\nnew_certs_dir=.\nrand_serial=yes\n"
-            "default_md=sha256\ndefault_crl_days=1\npolicy=any\nx509_extensions=leaf\n[any]\ncommonName=supplied\n[leaf]\nsubjectAltName=IP:127.0.0.1\n"
+            "default_md=sha256\ndefault_crl_days=1\npolicy=any\nx509_extensions=leaf\n[any]\ncommonName=supplied\n[leaf]\nsubjectAltName=IP:127.0.0.1,DNS:127.0.0.1\n"
         )
         self.openssl("req", "-x509", *NEW_KEY, "-subj", "/CN=factory", "-keyout", "ca.key", "-out", "ca.pem")
         self.issue("edge")
@@ -123,7 +123,7 @@ def events(edge: Edge, event: str) -> int:
     return int(edge.metric(f'banyan_edge_coap_dtls_events_total{{event="{event}"}}'))
 
 
-class Dtls(ClusterTest):
+class DtlsTest(ClusterTest):
     def setUp(self) -> None:
         self.authority = Authority(self.folder / self.id())
         self.session = str(self.authority.directory / "session")
@@ -147,6 +147,8 @@ class Dtls(ClusterTest):
         self.add_device(name, certificate=f"serial-{name}")
         return self.authority.issue(f"serial-{name}", seconds)
 
+
+class Dtls(DtlsTest):
     def resumed(self, edge: Edge, *login: str) -> Client:
         """Establishes and resumes a session. The second client has a wrong key, so a full handshake would fail."""
         self.openssl(edge.coaps, *login, "-sess_out", self.session).ping()

@@ -4,9 +4,10 @@ import signal
 import time
 
 from aiocoap import POST, Code
-from cluster import http, wait_for
+from cluster import KEY, http, libcoap, wait_for
 from device import Device
 from managed import DeviceTest
+from meter import provision
 from wire import Peer, message
 
 
@@ -15,6 +16,10 @@ class Registrations(DeviceTest):
         other = self.another_edge()
         moved, silent = self.device("moved"), self.device("silent")
         start = time.monotonic()
+        # This device closes its DTLS session, so the edge remembers only when its registration ends.
+        provision(self, ["gone"])
+        libcoap("-u", "gone", "-k", KEY, "-m", "post", "-e", "</1/0>", f"coaps://127.0.0.1:{self.edge.coaps}/rd?ep=gone&lt=1&lwm2m=1.1")
+        self.ask(200, "GET", "/m2m/scls/gone/mgmtObjs/registration")
         for device in (moved, silent):
             self.assertEqual(device.exchange(message(POST, f"{device.location}?lt=1")).code, Code.CHANGED)
         moved.server = ("127.0.0.1", other.coap)
@@ -22,7 +27,7 @@ class Registrations(DeviceTest):
         def has_expired():
             time.sleep(2)
             self.assertEqual(moved.update(), Code.CHANGED)
-            return http(self.edge.http, "GET", "/m2m/scls/silent/mgmtObjs/registration")[0] == 404
+            return all(http(self.edge.http, "GET", f"/m2m/scls/{name}/mgmtObjs/registration")[0] == 404 for name in ("silent", "gone"))
 
         wait_for("the expiry", has_expired, 180)
         self.assertGreater(time.monotonic() - start, 93, "the grace period")

@@ -75,9 +75,3 @@ class Sessions(ClusterTest):
         self.assertIsNone(clients[0].poll())
         self.assertEqual(edge.sessions(), 4)
 
-    def test_a_stopping_edge_closes_its_sessions(self):
-        edge = self.another_edge()
-        client = s_client(self, edge.coaps, IDENTITY, KEY.encode().hex(), "-dtls1_2", "-quiet")
-        wait_for("the session", lambda: edge.sessions() == 1)
-        edge.process.terminate()
-        self.assertEqual(client.wait(30), 0)

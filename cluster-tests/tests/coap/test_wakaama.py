@@ -131,12 +131,15 @@ class Wakaama(DeviceTest):
         self.start("survivor", balancer.port, *self.add("survivor"))
         self.wait_for_temperature("survivor", 21.5)
         first.kill()
-        balancer.target = self.edge.coaps
-        self.measure(30.5)
+        second = self.another_edge()
+        balancer.target = second.coaps
+        # The notifications are not confirmable, so the edge must skip the first one.
+        self.measure(29.5)
         execution = self.execute("survivor", "execute", resource="/3303/0/5605")
-        # The client's next update gets no response, so the client opens a new session.
-        self.wait_for_temperature("survivor", 30.5, 240)
         self.wait_for_success(execution)
+        self.measure(30.5)
+        self.wait_for_temperature("survivor", 30.5)
+        self.assertEqual(second.metric('banyan_edge_coap_dtls_events_total{event="established"}'), 0)
 
     def test_a_onem2m_update_reboots_the_client(self):
         self.connect("node")

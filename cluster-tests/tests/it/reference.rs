@@ -4,6 +4,7 @@ mod campaigns;
 mod clocks;
 mod dashboards;
 mod drain;
+mod dtls;
 mod failover;
 mod forwarding;
 mod full_storage;

@@ -11,6 +11,7 @@ node:
   delivery.refused_give_up_after_ms: 0.3.0
   majority_wait_ms: 0.2.0
   metrics_groups_max: 0.3.0
+  metrics_name_binary: 0.5.0
   placement.moves_per_node_max: 0.3.0
   policy.import_messages: 0.5.0
   policy.subtree_bytes_max: 0.5.0

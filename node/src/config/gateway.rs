@@ -60,6 +60,9 @@ pub struct Config {
     pub listen: Option<SocketAddr>,
     /// Address for liveness, readiness and metrics over HTTP. Default: none.
     pub admin: Option<SocketAddr>,
+    /// Gives `banyan_build_info` the label `program="banyan"` instead of `"banyan-member"`. Default: none, which keeps
+    /// the latter and logs a warning.
+    pub metrics_name_binary: Option<bool>,
     /// SCL-ID. Required.
     pub scl_id: String,
     /// Path of sclBase. Default `/m2m`. Only used when the data directory is initialized.
@@ -187,6 +190,7 @@ impl Default for Config {
             data: None,
             listen: None,
             admin: None,
+            metrics_name_binary: None,
             scl_id: String::new(),
             scl_base: "/m2m".to_owned(),
             public_uri: String::new(),

@@ -178,6 +178,7 @@ pub async fn serve(
     started: oneshot::Sender<RunningGateway>,
 ) -> Result<(), GatewayError> {
     let checked = config.check()?;
+    let names_binary = config.metrics_name_binary;
     let admin_listener = match checked.admin {
         Some(address) => Some(listen(address).await?),
         None => None,
@@ -224,8 +225,8 @@ pub async fn serve(
         status: status.clone(),
         uplink: key,
     });
-    let admin =
-        admin_listener.map(|listener| task::spawn(admin::serve(listener, probe, closing.subscribe())));
+    let admin = admin_listener
+        .map(|listener| task::spawn(admin::serve_as(names_binary, listener, probe, closing.subscribe())));
     let mut node = spawn(node.run(set_or_closed(&stopping)));
     let mut dia_part = spawn(edge.serve(set_or_closed(&ending)));
     let leave_signal = set_or_closed(&leaving);

@@ -9,9 +9,9 @@ use prost::Message;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Messages that hold secrets. Their `Debug` is written by hand.
-const SECRETS: [&str; 10] = [
+const SECRETS: [&str; 11] = [
     "ResolvedKey", "Bootstrap", "OpenConnection", "ProvisionedKey", "RotatedKey", "DeviceSecret", "AccountSecret", "DeviceValue",
-    "OpenedSecrets", "OpenedValue",
+    "OpenedSecrets", "OpenedValue", "DtlsSecrets",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -41,7 +41,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     builder = builder.boxed("banyan.v1.Command.operation.registry").boxed("banyan.v1.Submission.actor");
     builder = builder.boxed("banyan.v1.RegistryOperation.kind.put").boxed("banyan.v1.RegistryResponse.kind.device");
     builder = builder.boxed("banyan.v1.RegistryResponse.kind.account").boxed("banyan.v1.Command.operation.restore");
-    builder = builder.boxed("banyan.v1.RegistryOperation.kind.campaign");
+    builder = builder.boxed("banyan.v1.RegistryOperation.kind.campaign").boxed("banyan.v1.RegistryOperation.kind.dtls");
     builder = builder.boxed("banyan.v1.DeviceValue.sealed");
     for secret in SECRETS {
         builder = builder.skip_debug([format!("banyan.v1.{secret}")]);

@@ -75,6 +75,12 @@ impl fmt::Debug for v1::OpenedValue {
     }
 }
 
+impl fmt::Debug for v1::DtlsSecrets {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("DtlsSecrets").finish_non_exhaustive()
+    }
+}
+
 impl fmt::Debug for v1::DeviceSecret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("DeviceSecret").finish_non_exhaustive()

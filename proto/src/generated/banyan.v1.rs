@@ -2637,6 +2637,140 @@ impl CampaignState {
         }
     }
 }
+/// A session is stored in the slot of its IP address, which has 16 bytes. `entity` is a digest of the authenticated entity.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DtlsSessionKey {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub ip: ::prost::bytes::Bytes,
+    #[prost(fixed64, tag = "2")]
+    pub entity: u64,
+    #[prost(fixed64, tag = "3")]
+    pub id: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DtlsSession {
+    #[prost(message, optional, tag = "1")]
+    pub key: ::core::option::Option<DtlsSessionKey>,
+    #[prost(uint32, tag = "2")]
+    pub port: u32,
+    /// The edge that may use the session. It chooses a new random number whenever it takes over.
+    #[prost(fixed64, tag = "3")]
+    pub holder: u64,
+    /// Increases with every change.
+    #[prost(uint64, tag = "4")]
+    pub version: u64,
+    /// No record with a lower sequence number can cause a takeover.
+    #[prost(uint64, tag = "5")]
+    pub received: u64,
+    /// No edge has accepted or sent a record with these sequence numbers or higher ones, and none does before it has raised them.
+    #[prost(uint64, tag = "6")]
+    pub receive_limit: u64,
+    #[prost(uint64, tag = "7")]
+    pub send_limit: u64,
+    #[prost(sint64, tag = "8")]
+    pub expires_ms: i64,
+    /// A digest of the holder's host name and listening address, and the local address that the device uses, if that is a wildcard.
+    #[prost(fixed64, tag = "9")]
+    pub listener: u64,
+    #[prost(bytes = "bytes", tag = "10")]
+    pub local_ip: ::prost::bytes::Bytes,
+    /// The leader moves `secrets` into `sealed` before they enter the log, and back for a response.
+    #[prost(message, optional, tag = "11")]
+    pub secrets: ::core::option::Option<DtlsSecrets>,
+    #[prost(bytes = "bytes", tag = "12")]
+    pub sealed: ::prost::bytes::Bytes,
+    /// Set by the leader. A cluster that was restored has another ID, and does not use the session.
+    #[prost(fixed64, tag = "13")]
+    pub cluster: u64,
+    /// The session has had several holders. Its removal then leaves it without `sealed`, so that the first one cannot store it again.
+    #[prost(bool, tag = "14")]
+    pub was_taken: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct DtlsSecrets {
+    #[prost(enumeration = "DtlsCipher", tag = "1")]
+    pub cipher: i32,
+    /// The client's and the server's key, and then their implicit nonces (RFC 5246 6.3).
+    #[prost(bytes = "bytes", tag = "2")]
+    pub key_block: ::prost::bytes::Bytes,
+    /// 0 if the handshake has negotiated no limit.
+    #[prost(uint32, tag = "3")]
+    pub fragment_bytes_max: u32,
+    #[prost(sint64, tag = "4")]
+    pub established_ms: i64,
+    /// The PSK identity, or else the client's certificates.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub identity: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", repeated, tag = "6")]
+    pub certificates: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// A digest of the pre-shared key and the entity, salted with `key_block`.
+    #[prost(bytes = "bytes", tag = "7")]
+    pub login: ::prost::bytes::Bytes,
+}
+/// Succeeds if the stored session has the same holder and a lower version, or if it has the version `replaces`. Only a change with
+/// secrets creates a session.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DtlsChange {
+    #[prost(message, optional, tag = "1")]
+    pub session: ::core::option::Option<DtlsSession>,
+    #[prost(uint64, tag = "2")]
+    pub replaces: u64,
+    #[prost(bool, tag = "3")]
+    pub is_removal: bool,
+}
+/// Selects the sessions of an IP address: those with these ports, those of an entity, or else all that follow `after`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DtlsQuery {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub ip: ::prost::bytes::Bytes,
+    #[prost(uint32, repeated, tag = "2")]
+    pub ports: ::prost::alloc::vec::Vec<u32>,
+    #[prost(fixed64, optional, tag = "3")]
+    pub entity: ::core::option::Option<u64>,
+    #[prost(message, optional, tag = "4")]
+    pub after: ::core::option::Option<DtlsSessionKey>,
+}
+/// `last` is set if more sessions may follow it.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DtlsPage {
+    #[prost(message, repeated, tag = "1")]
+    pub sessions: ::prost::alloc::vec::Vec<DtlsSession>,
+    #[prost(message, optional, tag = "2")]
+    pub last: ::core::option::Option<DtlsSessionKey>,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum DtlsCipher {
+    Unspecified = 0,
+    Aes128Ccm8 = 1,
+    Aes128Ccm = 2,
+    Aes128Gcm = 3,
+}
+impl DtlsCipher {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "DTLS_CIPHER_UNSPECIFIED",
+            Self::Aes128Ccm8 => "DTLS_CIPHER_AES_128_CCM_8",
+            Self::Aes128Ccm => "DTLS_CIPHER_AES_128_CCM",
+            Self::Aes128Gcm => "DTLS_CIPHER_AES_128_GCM",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "DTLS_CIPHER_UNSPECIFIED" => Some(Self::Unspecified),
+            "DTLS_CIPHER_AES_128_CCM_8" => Some(Self::Aes128Ccm8),
+            "DTLS_CIPHER_AES_128_CCM" => Some(Self::Aes128Ccm),
+            "DTLS_CIPHER_AES_128_GCM" => Some(Self::Aes128Gcm),
+            _ => None,
+        }
+    }
+}
 /// The leader moves the `value` of a secret into `sealed` before it enters the log, and leaves a mask. Secrets require the feature
 /// `fleet-operations` (docs/decisions/0145).
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2668,7 +2802,7 @@ pub struct DeviceRecord {
     /// The imported password, which a TR-069 device has again after a factory reset.
     #[prost(message, optional, tag = "6")]
     pub factory: ::core::option::Option<SealedSecret>,
-    /// The device receives `next` in its next TR-069 session.
+    /// The device receives `next` in its next TR-069 session, or by an LwM2M bootstrap.
     #[prost(bool, tag = "7")]
     pub sends_next: bool,
     /// The digest of the imported secret, so that a repeated import does not undo a rotation.
@@ -2723,6 +2857,12 @@ pub struct DeviceRecord {
     /// The password that the device shares with others. It is valid until the device has used `next`.
     #[prost(message, optional, tag = "24")]
     pub enrollment: ::core::option::Option<SealedSecret>,
+    /// The key with which an LwM2M device can only bootstrap.
+    #[prost(message, optional, tag = "25")]
+    pub bootstrap: ::core::option::Option<SealedSecret>,
+    /// How long after a contact an LwM2M device counts as online; 0 if it is not registered.
+    #[prost(uint64, tag = "26")]
+    pub online_ms: u64,
 }
 /// The names with which a device authenticates, besides its own. Each has a `LoginPointer`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2738,6 +2878,9 @@ pub struct DeviceLogins {
     /// `USER/SERIAL`, with the user that the device shares with others. Requires the feature `fleet-operations`.
     #[prost(string, tag = "4")]
     pub enrollment: ::prost::alloc::string::String,
+    /// The user that goes with the bootstrap key. Requires the feature `fleet-operations`.
+    #[prost(string, tag = "5")]
+    pub bootstrap: ::prost::alloc::string::String,
 }
 /// `sealed` is a `DeviceSecret`, encrypted with AES-256-GCM. `digest` is an HMAC, which tells equal secrets apart from others.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2868,7 +3011,7 @@ pub struct RegistryOperation {
     pub name: ::prost::alloc::string::String,
     #[prost(
         oneof = "registry_operation::Kind",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 40"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 40, 41"
     )]
     pub kind: ::core::option::Option<registry_operation::Kind>,
 }
@@ -2925,6 +3068,9 @@ pub mod registry_operation {
         History(super::DeviceHistory),
         #[prost(message, tag = "40")]
         Campaign(::prost::alloc::boxed::Box<super::CampaignChange>),
+        /// Needs no name. Requires the feature `dtls-sessions`.
+        #[prost(message, tag = "41")]
+        Dtls(::prost::alloc::boxed::Box<super::DtlsChange>),
     }
 }
 /// The leader replaces `plain` with `sealed` before the operation enters the log.
@@ -2975,6 +3121,16 @@ pub struct PutDevice {
     /// Set by the leader: the operation creates the device's scl from the batch's template.
     #[prost(bool, tag = "13")]
     pub needs_scl: bool,
+    #[prost(message, optional, tag = "14")]
+    pub bootstrap: ::core::option::Option<BootstrapKey>,
+}
+/// The leader sets `generated`, which becomes the secret of a device that has none.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BootstrapKey {
+    #[prost(message, optional, tag = "1")]
+    pub key: ::core::option::Option<NewSecret>,
+    #[prost(message, optional, tag = "2")]
+    pub generated: ::core::option::Option<NewSecret>,
 }
 /// `replaces` is a device that the login name points to, although its record does not have that name.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3061,12 +3217,15 @@ pub struct ReportedValues {
     #[prost(string, repeated, tag = "2")]
     pub texts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
+/// `online_ms` requires the feature `fleet-operations`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeviceContact {
     #[prost(string, tag = "1")]
     pub protocol: ::prost::alloc::string::String,
     #[prost(sint64, tag = "2")]
     pub at_ms: i64,
+    #[prost(uint64, optional, tag = "3")]
+    pub online_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AdoptedSlots {
@@ -3130,6 +3289,9 @@ pub struct RegistryResult {
     /// Likewise: a `DeviceState` with the command of a campaign that the session must send.
     #[prost(bytes = "bytes", tag = "40")]
     pub campaign_command: ::prost::bytes::Bytes,
+    /// The device has a new key that it has yet to fetch with its bootstrap key.
+    #[prost(bool, tag = "8")]
+    pub has_pending_key: bool,
 }
 /// The values that one preset gives a device. `preset` is empty for the device's own values.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3214,7 +3376,7 @@ pub struct RegistryQuery {
     pub slot: u64,
     #[prost(
         oneof = "registry_query::Kind",
-        tags = "2, 3, 4, 9, 5, 6, 7, 8, 40, 41, 42, 10"
+        tags = "2, 3, 4, 9, 5, 6, 7, 8, 40, 41, 42, 10, 11"
     )]
     pub kind: ::core::option::Option<registry_query::Kind>,
 }
@@ -3254,6 +3416,9 @@ pub mod registry_query {
         /// The name of an application. Response: `secrets`. Requires the feature `fleet-operations`.
         #[prost(string, tag = "10")]
         Secrets(::prost::alloc::string::String),
+        /// Response: `dtls`. Requires the feature `dtls-sessions`.
+        #[prost(message, tag = "11")]
+        Dtls(super::DtlsQuery),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3261,7 +3426,7 @@ pub struct RegistryResponse {
     /// Unset if nothing was found.
     #[prost(
         oneof = "registry_response::Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 40, 41, 42, 8"
+        tags = "1, 2, 3, 4, 5, 6, 7, 40, 41, 42, 8, 9"
     )]
     pub kind: ::core::option::Option<registry_response::Kind>,
 }
@@ -3293,6 +3458,8 @@ pub mod registry_response {
         CampaignIds(super::CampaignIds),
         #[prost(message, tag = "8")]
         Secrets(super::OpenedSecrets),
+        #[prost(message, tag = "9")]
+        Dtls(super::DtlsPage),
     }
 }
 /// The decrypted secrets of one device.
@@ -3351,6 +3518,8 @@ pub struct DeviceAccount {
     pub deleted_ms: i64,
     #[prost(message, optional, tag = "11")]
     pub enrollment: ::core::option::Option<AccountSecret>,
+    #[prost(message, optional, tag = "12")]
+    pub bootstrap: ::core::option::Option<AccountSecret>,
 }
 /// A hash replaces `secret`, because an older edge would take a `secret` without a password for the empty password.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

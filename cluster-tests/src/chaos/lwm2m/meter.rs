@@ -1,5 +1,5 @@
-//! An LwM2M meter over UDP that registers once. It retransmits each message until it is acknowledged, at one edge after
-//! another.
+//! An LwM2M meter over UDP or DTLS that registers once. It retransmits each message until it is acknowledged, at one edge
+//! after another.
 
 use std::collections::HashMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -11,6 +11,7 @@ use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
 use crate::coap::request;
+use crate::dtls::Session;
 
 const OBSERVED: &str = "/3303/0/5700";
 pub(super) const EXECUTABLE: &str = "/3303/0/5605";
@@ -23,6 +24,7 @@ pub(super) struct Meter {
     socket: UdpSocket,
     /// The first edge is the current one.
     edges: Vec<SocketAddr>,
+    pub(super) dtls: Option<Session>,
     location: String,
     id: u16,
     token: Option<Bytes>,
@@ -34,10 +36,19 @@ pub(super) struct Meter {
 
 impl Meter {
     /// Returns a meter that is registered and observed.
-    pub(super) async fn register(name: &str, edges: Vec<SocketAddr>) -> Result<Meter, String> {
+    pub(super) async fn register(
+        name: &str,
+        edges: Vec<SocketAddr>,
+        mut dtls: Option<Session>,
+    ) -> Result<Meter, String> {
+        let socket = open_socket().await;
+        if let Some(session) = &mut dtls {
+            session.connect(&socket, edges[0]).await;
+        }
         let mut meter = Meter {
-            socket: open_socket().await,
+            socket,
             edges,
+            dtls,
             location: String::new(),
             id: 0,
             token: None,
@@ -101,8 +112,16 @@ impl Meter {
     /// Returns the next message, after responding to it if it is confirmable.
     async fn receive(&mut self) -> Message {
         let mut buffer = [0; 2_048];
-        let (length, edge) = self.socket.recv_from(&mut buffer).await.expect("the socket is open");
-        let message = Message::from_datagram(buffer[..length].to_vec().into()).expect("an edge sends CoAP");
+        let (bytes, edge) = loop {
+            let (length, edge) = self.socket.recv_from(&mut buffer).await.expect("the socket is open");
+            let datagram = &buffer[..length];
+            if let Some(bytes) =
+                self.dtls.as_mut().map_or(Some(datagram.to_vec()), |session| session.open(datagram))
+            {
+                break (bytes, edge);
+            }
+        };
+        let message = Message::from_datagram(bytes.into()).expect("an edge sends CoAP");
         if message.kind == Kind::Confirmable {
             let mut reply = self.respond(&message);
             reply.kind = if message.code == Code::EMPTY { Kind::Reset } else { Kind::Acknowledgement };
@@ -136,8 +155,10 @@ impl Meter {
         message
     }
 
-    async fn send(&self, message: &Message, edge: SocketAddr) {
-        self.socket.send_to(&message.to_datagram(), edge).await.expect("the edges have routes");
+    async fn send(&mut self, message: &Message, edge: SocketAddr) {
+        let plain = message.to_datagram();
+        let datagram = self.dtls.as_mut().map_or_else(|| plain.to_vec(), |session| session.seal(&plain));
+        self.socket.send_to(&datagram, edge).await.expect("the edges have routes");
     }
 }
 

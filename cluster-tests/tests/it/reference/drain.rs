@@ -66,7 +66,7 @@ fn the_devices_of_a_stopping_edge_move_gradually_and_are_online_afterward() {
             let stops = shown["history"].as_array().unwrap().iter().filter(is_stop);
             stops.map(|event| event["count"].as_u64().unwrap()).sum()
         };
-        assert_eq!(stops(&names[0]), 1);
+        assert_eq!([0, DEVICES / 2].map(|index| stops(&names[index])), [1, 1]);
         // These are in the edge's last report, which a busy node can miss.
         assert!(names[DEVICES - 3..].iter().all(|name| stops(name) <= 1));
     });

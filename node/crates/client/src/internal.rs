@@ -18,6 +18,7 @@ pub use crate::registry::{
         campaign_command, campaign_ids, campaign_rollout, campaign_tally, count_in_slots, list_in_slots,
     },
     changes::{edit_preset, find_preset},
+    dtls::{DtlsResult, change_dtls_sessions, find_dtls_sessions, stores_dtls_sessions},
     import::{can_keep_block, restore_device},
     secrets::application_secrets,
     wide::{WideChange, change_all, check_selector, preview},

@@ -3,10 +3,12 @@
 //! This file has the lookups of single devices, and the writes that everything else is made of. `changes` has what an
 //! operator does to a device or a preset, `import` adds devices, `search` reads all shards, and `wide` previews and applies changes
 //! by selector. `campaigns` has the queries of the nodes about campaigns, and `secrets` reads secret values for their device.
+//! `dtls` has the stored sessions.
 
 pub(crate) mod access;
 pub(crate) mod campaigns;
 pub(crate) mod changes;
+pub(crate) mod dtls;
 pub(crate) mod import;
 mod search;
 pub(crate) mod secrets;

@@ -40,7 +40,7 @@ pub struct Coap {
     pub public_host: Option<String>,
     /// The largest block that is sent over UDP: a power of two from 16 to 1,024. Default 512.
     pub block_bytes: usize,
-    /// Maximum number of DTLS sessions. A new session beyond it closes the longest idle one. Default 20,000.
+    /// Maximum number of DTLS sessions in memory. Beyond it, the longest idle one remains only in the cluster. Default 20,000.
     pub sessions_max: usize,
     /// How long a device in queue mode stays awake after its last message. Default 93 s.
     pub awake_ms: u64,

@@ -10,4 +10,4 @@ mod metrics;
 pub mod protocol;
 mod server;
 
-pub use server::{CoapListeners, Management, ManagementServer};
+pub use server::{CoapListeners, IdleSessions, Management, ManagementServer, is_bootstrap_login};

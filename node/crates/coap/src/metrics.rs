@@ -20,7 +20,7 @@ impl ProtocolMetrics for CoapMetrics {
         page.counts("edge_coap_messages", "CoAP messages, by result.", "result", self.messages.all())?;
         page.counts(
             "edge_coap_dtls_events",
-            "DTLS handshakes and address changes.",
+            "DTLS handshakes, address changes and stored sessions.",
             "event",
             self.dtls.all(),
         )?;

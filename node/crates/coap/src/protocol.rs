@@ -39,6 +39,7 @@ pub use answer::Answer;
 pub use blocks::{Block, Blocks, Step as BlockStep};
 pub(crate) use dtls::{
     CertificateLookup, CertificateOwner, DtlsCounters, DtlsOptions, HandshakeFailure, LoginError,
+    SessionStore,
 };
 pub use dtls::{DtlsListener, KeyFuture, PskLookup};
 pub use formats::{OCTETS, TEXT};

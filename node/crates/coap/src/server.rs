@@ -12,13 +12,15 @@ mod observe;
 mod revocations;
 mod tree;
 
-pub use management::{Management, ManagementServer};
+pub use keys::is_bootstrap_login;
+pub use management::{IdleSessions, Management, ManagementServer};
 
 use crate::{
     config::Coap,
     metrics::CoapMetrics,
     protocol::{
-        Answer, Code, DtlsListener, DtlsOptions, Limits, Link, Message, Request, Server, Service, option,
+        Answer, Code, DtlsListener, DtlsOptions, Limits, Link, Message, Request, Server, Service,
+        SessionStore, option,
     },
 };
 use banyan_edge_core::{
@@ -64,6 +66,7 @@ pub struct CoapListeners {
     tcp: Option<Port>,
     handler: Arc<RequestHandler>,
     server: Option<Arc<Server>>,
+    idle: IdleSessions,
     revocations: Option<Arc<Revocations>>,
 }
 
@@ -90,6 +93,7 @@ struct DeliveryHandler {
     services: Arc<Services>,
     /// The plain UDP server and socket, used to take over observers whose edge is gone.
     plain: Option<(Arc<Server>, Arc<UdpSocket>)>,
+    idle: IdleSessions,
 }
 
 impl CoapListeners {
@@ -108,6 +112,7 @@ impl CoapListeners {
             tcp: Port::bind("coap.listen_tcp", settings.listen_tcp)?,
             handler: Arc::new(RequestHandler { management, services: OnceOpen::default() }),
             server: None,
+            idle: IdleSessions(None),
             revocations: None,
         })
     }
@@ -204,6 +209,8 @@ impl Inbound for CoapListeners {
                 on_failure: Box::new(move |identity, peer, failure| {
                     observer.record_failure(identity, peer, failure)
                 }),
+                store: Some(SessionStore::new(edge.client.clone(), port.address)),
+                drain: edge.drain.clone(),
             };
             let listener =
                 DtlsListener::with_options(Arc::clone(&port.socket), Arc::clone(&keys) as _, options)?;
@@ -214,6 +221,7 @@ impl Inbound for CoapListeners {
                 stop.run_until_cancelled(following).await;
             });
             sessions = Some(keyed);
+            self.idle = IdleSessions(Some((Arc::clone(&server), Arc::clone(&listener))));
             dtls = Some(listener);
         }
         self.revocations = Some(Arc::new(Revocations { removals, sessions }));
@@ -238,8 +246,11 @@ impl Inbound for CoapListeners {
                 _ = async { tokio::join!(plain, secure, server.sweep()) } => {}
                 () = end => {}
             }
-            // Otherwise devices need minutes to notice that they must start a handshake with another edge.
-            dtls.iter().for_each(|listener| listener.close_sessions(|_| true));
+            if let Some(listener) = dtls
+                && timeout(drain_timeout, listener.release_sessions()).await.is_err()
+            {
+                warn!("timed out releasing the DTLS sessions; the rest continue as after a crash");
+            }
         });
         Ok(())
     }
@@ -265,7 +276,7 @@ impl Inbound for CoapListeners {
         });
         self.handler.services.open(Arc::clone(&services));
         let plain = self.udp.as_ref().map(|port| (Arc::clone(server), Arc::clone(&port.socket)));
-        vec![Box::new(DeliveryHandler { services, plain })]
+        vec![Box::new(DeliveryHandler { services, plain, idle: self.idle.clone() })]
     }
 }
 
@@ -311,6 +322,16 @@ impl Service for RequestHandler {
                 let link = link.clone();
                 return Some(Answer { on_sent: Some(Box::new(move || link.close())), ..rejection });
             }
+            if is_bootstrap_login(link) && !self.management.is_bootstrap(&request.message) {
+                let name = entity.map(|entity| entity.0).unwrap_or_default();
+                let why = "the bootstrap key is valid only for a Bootstrap-Request";
+                return Some(management.reject(
+                    name.rsplit('/').next().unwrap_or_default(),
+                    link,
+                    Code::FORBIDDEN,
+                    why,
+                ));
+            }
             if self.management.handles(&request.message) {
                 return management.respond(request.message, link, entity).await;
             }
@@ -337,7 +358,8 @@ impl Service for RequestHandler {
     fn notified<'a>(&'a self, notification: Message, link: &'a Link) -> BoxFuture<'a, bool> {
         Box::pin(async move {
             let Some(services) = self.services.get() else { return false };
-            is_removed(&services.tree, link).await == Some(false)
+            !is_bootstrap_login(link)
+                && is_removed(&services.tree, link).await == Some(false)
                 && services.management.notified(notification, link, services.tree.proved_entity(link)).await
         })
     }
@@ -363,7 +385,7 @@ impl Outbound for DeliveryHandler {
             if let Some(What::Wake(scl)) = &job.what {
                 let device = Path::parse(scl).unwrap_or_default();
                 return match self.services.tree.removals.is_removed(&device).await {
-                    Ok(false) => self.services.management.wake(job.job, scl),
+                    Ok(false) => self.services.management.wake(job.job, scl, &self.idle).await,
                     Ok(true) => Delivery::failed(job.job, REMOVED.to_owned(), "undeliverable"),
                     Err(error) => Delivery::failed(job.job, error.to_string(), "failed"),
                 };

@@ -5,7 +5,7 @@
 //! - From devices: `registrations`, `bootstrap`, and `notifications`, whose `values` are stored in their `order`.
 //! - To devices: only the edge that a device contacted last can reach it. Its `session` applies `presets`, sets up
 //!   `observations`, updates the `mirrors` of objects in the tree, and runs `commands`: `operations` and `firmware`
-//!   updates. `requester` sends the requests, and `negotiation` chooses their formats.
+//!   updates. `requester` sends the requests, and `negotiation` chooses their formats. `rotation` makes a device fetch a new key.
 //!
 //! A missing response is not a failure: the device is asleep, and its tasks wait for its next message.
 
@@ -31,6 +31,7 @@ mod observations;
 mod operations;
 mod presets;
 mod requester;
+mod rotation;
 mod session;
 
 pub(crate) use management::LwM2mSetup;
@@ -41,6 +42,7 @@ use crate::{
 };
 use banyan_client::Client;
 use banyan_coap::{
+    IdleSessions,
     config::Coap,
     protocol::{Answer, Code, Link, Message, option},
 };
@@ -58,11 +60,12 @@ use banyan_registry::profile::Profile;
 use definitions::ObjectDefinitions;
 use device::{Device, DeviceCache};
 use parking_lot::Mutex;
+use rotation::BootstrapTriggers;
 use session::Lwm2mSession;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
-use tracing::warn;
+use tracing::{debug, warn};
 
 /// Maximum number of concurrent sessions. Further sessions wait, and new devices must retransmit their registration.
 const SESSIONS_MAX: usize = 10_000;
@@ -96,6 +99,7 @@ pub(crate) struct LwM2m {
     permits: Arc<Semaphore>,
     bootstraps: FairPool,
     searches: FairPool,
+    triggers: BootstrapTriggers,
     memory: Mutex<DeviceCache>,
     stop: CancellationToken,
 }
@@ -159,6 +163,7 @@ impl LwM2m {
             permits: Arc::new(Semaphore::new(SESSIONS_MAX)),
             bootstraps: FairPool::per_owner(DEVICE_BOOTSTRAPS_MAX),
             searches: FairPool::new(SEARCHES_MAX),
+            triggers: BootstrapTriggers::new(),
             memory: Mutex::new(DeviceCache::new()),
             stop: edge.stop.clone(),
         });
@@ -194,11 +199,13 @@ impl LwM2m {
     }
 
     /// Sends a device its pending tasks, if this edge can reach it and it is awake.
-    pub(crate) fn wake(self: &Arc<Self>, job: u64, scl: &str) -> Delivery {
-        let device = Path::parse(scl).and_then(|path| self.memory.lock().devices.peek(&path).cloned());
-        let Some(device) = device.filter(|device| !device.contact.lock().link.is_closed()) else {
-            return Delivery::elsewhere(job);
-        };
+    pub(crate) async fn wake(self: &Arc<Self>, job: u64, scl: &str, idle: &IdleSessions) -> Delivery {
+        let Some(path) = Path::parse(scl) else { return Delivery::elsewhere(job) };
+        let device = self.reachable_device(path, idle).await.unwrap_or_else(|why| {
+            debug!(scl, why, "failed to look for the session of an idle LwM2M device");
+            None
+        });
+        let Some(device) = device else { return Delivery::elsewhere(job) };
         let is_asleep = self.is_asleep(&device);
         {
             let mut contact = device.contact.lock();

@@ -110,7 +110,7 @@ pub struct Config {
     /// need a longer timeout. Default 30,000.
     pub poll_timeout_ms: u64,
     /// Maximum time over which a stopping edge closes its connections, one after another, before `drain_timeout_ms` starts.
-    /// Default 0: all at once.
+    /// Default 0: all at the same time.
     pub drain_period_ms: u64,
     /// Timeout for requests and deliveries in flight when the edge stops. Default 10,000.
     pub drain_timeout_ms: u64,

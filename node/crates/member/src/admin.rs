@@ -37,12 +37,28 @@ pub trait Probe: Send + Sync + 'static {
 }
 
 /// Serves until `ending` becomes true.
-pub async fn serve(listener: TcpListener, probe: Arc<dyn Probe>, mut ending: watch::Receiver<bool>) {
+pub async fn serve(listener: TcpListener, probe: Arc<dyn Probe>, ending: watch::Receiver<bool>) {
+    serve_as(Some(false), listener, probe, ending).await;
+}
+
+/// Like [`serve`], with the setting `metrics_name_binary`.
+pub async fn serve_as(
+    names_binary: Option<bool>,
+    listener: TcpListener,
+    probe: Arc<dyn Probe>,
+    mut ending: watch::Receiver<bool>,
+) {
+    if names_binary.is_none() {
+        tracing::warn!(
+            "banyan_build_info has program=\"banyan-member\" as in release 0.4.0; set metrics_name_binary = true for \"banyan\" as \
+             in earlier releases, or false to keep it"
+        );
+    }
     let stop = async move {
         // A dropped sender counts as a stop, too.
         let _ = ending.wait_for(|ending| *ending).await;
     };
-    let program = Program::new(env!("CARGO_PKG_NAME"));
+    let program = Program::new(if names_binary == Some(true) { "banyan" } else { "banyan-member" });
     let server = Server { config: ServerConfig::for_operators(), ..Server::default() };
     server.serve(listener, Admin { probe, program }, stop).await;
 }

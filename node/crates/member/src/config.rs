@@ -108,6 +108,9 @@ pub struct Config {
     /// Maximum number of replicas with per-group metrics. Replicas that need attention are reported first, then active
     /// ones. Default: all in a cluster of up to 1,024 shards, 16 in a larger one.
     pub metrics_groups_max: Option<usize>,
+    /// Gives `banyan_build_info` the label `program="banyan"` instead of `"banyan-member"`. Default: none, which keeps
+    /// the latter and logs a warning.
+    pub metrics_name_binary: Option<bool>,
     /// Raft settings.
     pub raft: Raft,
     /// Shard placement settings.
@@ -155,6 +158,7 @@ impl Default for Config {
             step_down_timeout_ms: 4_000,
             majority_wait_ms: 0,
             metrics_groups_max: None,
+            metrics_name_binary: None,
             raft: Raft::default(),
             placement: Placement::default(),
             storage: Storage::default(),

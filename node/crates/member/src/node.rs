@@ -465,7 +465,12 @@ impl Node {
             }
         });
         let admin = operator_listener.map(|listener| {
-            crate::task::spawn(admin::serve(listener, condition.clone(), ending.subscribe()))
+            crate::task::spawn(admin::serve_as(
+                config.metrics_name_binary,
+                listener,
+                condition.clone(),
+                ending.subscribe(),
+            ))
         });
         tracing::info!(node = %id, rpc = %addresses.rpc, admin = addresses.admin.map(display), "node started");
         Ok(Node {

@@ -4,6 +4,7 @@
 //! nothing either, so the leader can skip the log for it.
 
 mod access;
+mod bootstrap;
 mod campaign;
 mod details;
 mod enroll;
@@ -11,7 +12,7 @@ mod preset;
 mod put;
 mod restore;
 
-use crate::{Protocol, audit, device, records, secret_values, wildcards};
+use crate::{Protocol, audit, bootstrap::has_pending_key, device, dtls, records, secret_values, wildcards};
 use banyan_model::{
     Body, Path, RequestId, ResponsePrimitive, Scl, StatusCode, Timestamp, TreeView,
     apply::{Journal, Outcome, Transaction, repeated},
@@ -40,6 +41,7 @@ pub fn slot(operation: &v1::RegistryOperation) -> Slot {
         _ if is_for_preset(operation) => records::presets_slot(),
         Some(Kind::Adopted(slots)) => Slot(slots.first),
         Some(Kind::Campaign(change)) if operation.name.is_empty() => Slot(change.first_slot),
+        Some(Kind::Dtls(change)) => dtls::slot_of(change),
         _ => device::slot(&operation.name),
     }
 }
@@ -59,6 +61,7 @@ pub fn needs_fleet_operations(operation: &v1::RegistryOperation) -> bool {
                 || !put.removed_logins.is_empty()
                 || !put.secrets.is_empty()
                 || put.enrollment.is_some()
+                || put.bootstrap.is_some()
         }
         Some(Kind::Claim(claim)) => claim.kind() == v1::LoginKind::Enrollment,
         Some(Kind::PutPreset(preset)) => preset.values.iter().any(is_new),
@@ -220,6 +223,7 @@ impl<'a, V: TreeView> Context<'a, V> {
             Kind::History(history) => self.store_history(name, &history),
             Kind::Campaign(change) => self.change_campaign(name, *change),
             Kind::DeletePreset(_) => self.replace_preset(name, None),
+            Kind::Dtls(change) => dtls::apply(&mut self.tree, *change, self.place.at.0).map(result),
             Kind::Decided(result) => Ok(result),
         }
     }
@@ -270,7 +274,12 @@ impl<'a, V: TreeView> Context<'a, V> {
             self.index(&after.name, before, Some(&after));
             self.tree.put(records::device_key(&after.name), records::encode(&after));
         }
-        Ok(v1::RegistryResult { protocol: after.protocol, is_blocked: after.is_blocked, ..result(status) })
+        Ok(v1::RegistryResult {
+            has_pending_key: has_pending_key(&after),
+            protocol: after.protocol,
+            is_blocked: after.is_blocked,
+            ..result(status)
+        })
     }
 
     fn remove(&mut self, record: &v1::DeviceRecord) -> Result<(), V::Error> {

@@ -145,11 +145,19 @@ pub fn logins<'a>(
     name: &'a str,
     logins: Option<&'a v1::DeviceLogins>,
 ) -> impl Iterator<Item = (v1::LoginKind, &'a str)> {
-    let all = logins.into_iter().flat_map(|v1::DeviceLogins { user, certificate, token, enrollment }| {
-        use v1::LoginKind::{Certificate, Enrollment, Token, User};
-        [(User, user), (Certificate, certificate), (Token, token), (Enrollment, enrollment)]
+    let all = logins.into_iter().flat_map(
+        |v1::DeviceLogins { user, certificate, token, enrollment, bootstrap }| {
+            use v1::LoginKind::{Certificate, Enrollment, Token, User};
+            [
+                (User, user),
+                (Certificate, certificate),
+                (Token, token),
+                (Enrollment, enrollment),
+                (User, bootstrap),
+            ]
             .map(|(kind, login)| (kind, login.as_str()))
-    });
+        },
+    );
     all.filter(move |(kind, login)| !login.is_empty() && (*kind, *login) != (v1::LoginKind::User, name))
 }
 

@@ -79,6 +79,8 @@ pub struct NewDevice {
     pub secret: Option<v1::DeviceSecret>,
     /// The common password with which the device enrolls, instead of `secret`.
     pub enrollment: Option<v1::DeviceSecret>,
+    /// The key with which an LwM2M device can only bootstrap.
+    pub bootstrap_key: Option<v1::DeviceSecret>,
     /// The secrets that templates use.
     pub secret_values: Vec<DeviceValue>,
     /// The labels.
@@ -146,6 +148,7 @@ impl NewDevice {
     pub fn lacks_credentials(&self) -> bool {
         self.secret.is_none()
             && self.enrollment.is_none()
+            && self.bootstrap_key.is_none()
             && self.logins.certificate.is_empty()
             && self.logins.token.is_empty()
     }
@@ -166,6 +169,10 @@ impl NewDevice {
             mode: mode.into(),
             secrets: self.secret_values.clone(),
             enrollment: self.enrollment.clone().map(secrets::plain),
+            bootstrap: self
+                .bootstrap_key
+                .clone()
+                .map(|key| v1::BootstrapKey { key: Some(secrets::plain(key)), generated: None }),
             keeps_block: self.keeps_block,
             removed_logins: self.removed_logins.iter().map(|kind| (*kind).into()).collect(),
             ..v1::PutDevice::default()
@@ -195,6 +202,10 @@ impl NewDevice {
             return Err(
                 "DTLS needs the key itself, so a password hash cannot be used with this protocol".to_owned()
             );
+        }
+        device::check_login("bootstrap identity", &self.logins.bootstrap)?;
+        if self.logins.bootstrap.is_empty() != self.bootstrap_key.is_none() {
+            return Err("the bootstrap identity and the bootstrap key must be given together".to_owned());
         }
         if options.enrolls {
             self.enroll()?;
@@ -284,6 +295,7 @@ pub fn read(bytes: &[u8], options: &Options, scl: &Scl) -> Result<DeviceFile, St
                 &device.logins.user,
                 &device.logins.certificate,
                 &device.logins.enrollment,
+                &device.logins.bootstrap,
                 password,
             ]
             .into_iter()

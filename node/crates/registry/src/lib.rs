@@ -2,7 +2,7 @@
 //!
 //! - [`device`]: a device's name, protocol and address; [`commands`] has its built-in commands
 //! - [`values`]: labels, facts and desired values
-//! - [`secrets`]: passwords and keys; [`password_hash`] has the hashes of other brokers
+//! - [`secrets`]: passwords and keys; [`password_hash`] has the hashes of other brokers, and [`bootstrap`] the rotation of LwM2M keys
 //! - [`Selector`]: the conditions of `--where`; [`wide`] has the outcome of a change by selector
 //! - [`presets`]: the desired values of a device, with their templates and [`wildcards`]; [`documents`] has their form for MQTT,
 //!   and [`profile`] the settings for LwM2M
@@ -10,6 +10,7 @@
 //! - [`secret_values`]: desired values that are stored encrypted; [`masking`] keeps them out of reports, faults and traces
 //! - [`history`]: a device's connections, rejections and command results
 //! - [`records`]: the stored tables; [`apply`] changes them, and [`search`] and [`audit`] read them
+//! - [`dtls`]: the stored DTLS sessions
 //! - [`import`]: device files
 //! - [`show`]: JSON and CSV for `banyan ctl` and the HTTP API; [`times`] parses their durations
 //!
@@ -18,10 +19,12 @@
 
 pub mod apply;
 pub mod audit;
+pub mod bootstrap;
 pub mod campaign;
 pub mod commands;
 pub mod device;
 pub mod documents;
+pub mod dtls;
 pub mod history;
 pub mod import;
 pub mod masking;

@@ -15,7 +15,7 @@
 //! | `r`, `f` | ID of a campaign | the device | name | none; the indexes of running and of failed devices |
 //! | `y` | ID of a campaign | the shard's first slot | | `CampaignTally` |
 //!
-//! The records are not resources, so no request to the tree can read or change them.
+//! [`crate::dtls`] has the tables `s`, `o` and `e`. The records are not resources, so no request to the tree can read or change them.
 
 use crate::{device, presets::digest, selector::STATE};
 use banyan_model::{

@@ -198,9 +198,15 @@ impl<'a> Subject<'a> {
     /// Returns the device as a response shows it.
     pub fn view(&self) -> v1::DeviceView {
         let mut record = self.record.clone();
-        for secret in [&mut record.current, &mut record.next, &mut record.factory, &mut record.enrollment]
-            .into_iter()
-            .flatten()
+        for secret in [
+            &mut record.current,
+            &mut record.next,
+            &mut record.factory,
+            &mut record.enrollment,
+            &mut record.bootstrap,
+        ]
+        .into_iter()
+        .flatten()
         {
             *secret = v1::SealedSecret::default();
         }

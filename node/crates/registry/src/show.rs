@@ -66,6 +66,7 @@ pub fn details(view: &v1::DeviceView, scl: &Scl, now_ms: i64) -> Value {
         "has_secret": record.current.is_some() || record.next.is_some(),
         "has_unused_secret": record.next.is_some(),
         "is_enrolling": record.enrollment.is_some(),
+        "bootstrap_identity": Some(&logins.bootstrap).filter(|name| !name.is_empty()),
         "has_token": !logins.token.is_empty(),
         "certificate": Some(&logins.certificate).filter(|name| !name.is_empty()),
     });

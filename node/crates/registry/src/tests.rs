@@ -1,7 +1,9 @@
 //! Tests of the state machine, the search and the presets, on a shard in memory.
 
+mod bootstrap;
 mod campaigns;
 mod corrections;
+mod dtls;
 mod in_sync;
 mod secret_values;
 

@@ -91,7 +91,7 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for EdgeKeys<'_, A> {
                 }};
             }
             read_own!(
-                data listen admin scl_id scl_base public_uri authorities edition open plaintext_credentials
+                data listen admin metrics_name_binary scl_id scl_base public_uri authorities edition open plaintext_credentials
                 announce_all management_program worker_threads nscl key device reach registration credentials coap
                 policy storage delivery
             );

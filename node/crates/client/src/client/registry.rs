@@ -2,7 +2,7 @@
 
 use super::{Client, RequestIdSource, response};
 use crate::{RequestError, target::RequestTarget};
-use banyan_model::{Body, ResponsePrimitive, StatusCode, path::Slot};
+use banyan_model::{Body, RequestId, ResponsePrimitive, StatusCode, path::Slot};
 use banyan_program::backoff::Backoff;
 use banyan_proto::{
     convert::ConversionError,
@@ -39,27 +39,51 @@ impl Client {
         batch: &v1::RegistryBatch,
         deadline: Instant,
     ) -> Result<Vec<v1::RegistryResult>, RequestError> {
-        let target = RequestTarget::Slot(slot);
-        let bytes = Bytes::from(batch.encode_to_vec());
-        let ticket = self.state().sessions.ticket(self.state().shard(target, deadline).await?);
+        let ticket =
+            self.state().sessions.ticket(self.state().shard(RequestTarget::Slot(slot), deadline).await?);
         let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
         loop {
-            let what =
-                submission::What::Internal(v1::Internal { kind: Some(Kind::RegistryBatch(bytes.clone())) });
             let until = deadline.min(Instant::now() + ATTEMPT_TIMEOUT);
-            let attempt =
-                self.ask(target, what, bytes.len(), RequestIdSource::Given(ticket.id()), until).await;
+            let attempt = self.attempt_batch(slot, batch, ticket.id(), until).await;
             let delay = backoff.failed(rand::random());
-            match attempt.and_then(response).and_then(body::<v1::RegistryResults>) {
-                Ok(v1::RegistryResults { results }) if results.len() == batch.operations.len() => {
-                    return Ok(results);
-                }
-                Ok(_) => return Err(ConversionError::Limit("results").into()),
+            match attempt {
+                Ok(results) => return Ok(results),
                 Err(error @ (RequestError::Refused(_) | RequestError::Answer(_))) => return Err(error),
                 Err(error) if Instant::now() + 2 * delay >= deadline => return Err(error),
                 Err(_) => sleep(delay).await,
             }
         }
+    }
+
+    /// Like [`Client::write_registry`], with a single attempt.
+    pub(crate) async fn write_registry_once(
+        &self,
+        slot: Slot,
+        batch: &v1::RegistryBatch,
+        deadline: Instant,
+    ) -> Result<Vec<v1::RegistryResult>, RequestError> {
+        let ticket =
+            self.state().sessions.ticket(self.state().shard(RequestTarget::Slot(slot), deadline).await?);
+        self.attempt_batch(slot, batch, ticket.id(), deadline).await
+    }
+
+    async fn attempt_batch(
+        &self,
+        slot: Slot,
+        batch: &v1::RegistryBatch,
+        id: RequestId,
+        deadline: Instant,
+    ) -> Result<Vec<v1::RegistryResult>, RequestError> {
+        let bytes = Bytes::from(batch.encode_to_vec());
+        let size = bytes.len();
+        let what = submission::What::Internal(v1::Internal { kind: Some(Kind::RegistryBatch(bytes)) });
+        let answer =
+            self.ask(RequestTarget::Slot(slot), what, size, RequestIdSource::Given(id), deadline).await?;
+        let v1::RegistryResults { results } = body(response(answer)?)?;
+        if results.len() != batch.operations.len() {
+            return Err(ConversionError::Limit("results").into());
+        }
+        Ok(results)
     }
 }
 

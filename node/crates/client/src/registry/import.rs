@@ -53,7 +53,9 @@ impl Registry {
                 feature.name()
             )));
         }
-        let is_newer = |device: &&NewDevice| !device.secret_values.is_empty() || device.enrollment.is_some();
+        let is_newer = |device: &&NewDevice| {
+            !device.secret_values.is_empty() || device.enrollment.is_some() || device.bootstrap_key.is_some()
+        };
         if let Some(device) = devices.iter().find(is_newer) {
             self.check_supported(&device.operation(mode))?;
         }

@@ -1,39 +1,60 @@
-//! CoAP over DTLS 1.2 (docs/dtls.md, docs/decisions/0097-dtls-without-connection-ids.md).
+//! CoAP over DTLS 1.2 (docs/dtls.md, docs/decisions/0097-store-dtls-sessions.md).
 //!
 //! The listener responds to a ClientHello statelessly, with one short HelloVerifyRequest (`hello`). A `handshake` runs
 //! alongside the existing session of its address (RFC 6347 4.2.8), and authenticates the peer (`login`) even after a
 //! `resumption`. The `table` holds each `session`. For a record from an unknown address, a `search` finds the session
 //! that can decrypt it, and a new IP address is on `probation` until it is verified.
+//!
+//! After the handshake, a `channel` protects the records with the exported keys (`cipher`), so that the session can be kept in the
+//! cluster's `store`. Its `lease` reserves sequence numbers, which a `renewal` extends. An edge that lacks a session finds it by a
+//! `lookup`, and continues it after a `takeover`.
 
+mod channel;
+mod cipher;
 mod context;
+mod datagrams;
 mod handshake;
 mod hello;
+mod lease;
 mod link;
 mod login;
+mod lookup;
 mod probation;
+#[cfg(test)]
+mod record_checks;
+mod renewal;
 mod resumption;
 mod search;
 mod session;
+mod store;
 mod table;
+mod takeover;
 
 pub(crate) use handshake::HandshakeFailure;
 pub(crate) use login::{CertificateLookup, CertificateOwner, LoginError};
 pub(super) use session::DtlsSession;
+pub(crate) use store::SessionStore;
 
 use super::{
     DatagramPath, DatagramSocket, Link, Server, link::Route, proof::Challenges, psk_owner::PskOwner, udp,
 };
+use banyan_edge_core::metrics::RateLimitedLog;
 use banyan_metrics::Gauge;
-use banyan_net::{Rates, Source, mid::PskError, tls::DtlsFiles};
+use banyan_net::{Drain, Rates, Source, mid::PskError, tls::DtlsFiles};
 use banyan_program::clock;
+use banyan_proto::v1;
 use bytes::Bytes;
+use channel::Channel;
 use context::Context;
 use futures_util::future::{BoxFuture, ready};
 use handshake::{Completion, Handshake};
 use hello::{ClientHello, Prelude, Record, records};
+use lease::Lease;
+use lookup::{Extent, Lookups};
 use parking_lot::Mutex;
 use resumption::{SavedSession, SessionCache};
 use search::Searches;
+use session::{Origin, Retirement};
 use std::{
     collections::HashMap,
     net::SocketAddr,
@@ -46,8 +67,8 @@ use std::{
 use table::SessionTable;
 use tokio::{
     net::UdpSocket,
-    sync::mpsc,
-    time::{sleep, timeout},
+    sync::{Semaphore, mpsc},
+    time::timeout,
 };
 
 /// Maximum number of handshakes in progress. Each uses about 50 KiB.
@@ -56,6 +77,8 @@ const HANDSHAKES_MAX: usize = 2_048;
 const WAITING_MAX: usize = 16;
 /// Handshake timeout. It allows seven transmissions of each flight, with round trips of ten seconds.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(180);
+/// Maximum size of all messages that wait for the leases of their sessions.
+const HELD_BYTES_MAX: usize = 16 << 20;
 /// Interval at which the sessions of expired credentials are closed.
 const SWEEP_EVERY: Duration = Duration::from_secs(1);
 
@@ -90,7 +113,7 @@ pub trait PskLookup: Send + Sync + 'static {
 }
 
 banyan_metrics::counters! {
-    /// DTLS handshakes and address changes.
+    /// DTLS handshakes, address changes and stored sessions.
     pub(crate) struct DtlsCounters {
         /// Completed full handshakes.
         established = "established",
@@ -100,8 +123,20 @@ banyan_metrics::counters! {
         moved = "moved",
         /// Records that no session could decrypt.
         unmatched = "unmatched",
-        /// Records from unknown addresses that were dropped because of a limit.
+        /// Records that were dropped because of a limit, or because their lease was not renewed.
         dropped = "dropped",
+        /// Stored sessions that this edge has taken over.
+        recovered = "recovered",
+        /// Sessions that this edge has left to the cluster.
+        released = "released",
+        /// Sessions that were closed at `coap.sessions_max`, because they are not stored.
+        evicted = "evicted",
+        /// Messages that were dropped because an earlier holder of their session may have accepted them.
+        skipped = "skipped",
+        /// Records of stored sessions whose credentials are no longer valid.
+        rejected = "rejected",
+        /// Failed reads and changes of stored sessions.
+        store_failed = "store_failed",
     }
 }
 
@@ -114,6 +149,9 @@ pub(crate) struct DtlsOptions {
     /// `None` if the listener accepts only pre-shared keys.
     pub(crate) certificates: Option<(DtlsFiles, Box<dyn CertificateLookup>)>,
     pub(crate) on_failure: FailureObserver,
+    /// `None` if sessions end with the listener.
+    pub(crate) store: Option<SessionStore>,
+    pub(crate) drain: Drain,
 }
 
 /// Receives the identity and the address of each rejected peer, with the cause that [`PskLookup::refused`] gets only as text.
@@ -135,6 +173,21 @@ pub struct DtlsListener {
     sessions: Mutex<SessionTable>,
     cache: SessionCache,
     searches: Searches,
+    /// One for each [`Extent`].
+    lookups: [Lookups; 2],
+    held_bytes: Arc<Semaphore>,
+    /// The changes for sessions that have left the table. Locked after `sessions`.
+    retired: Mutex<Vec<v1::DtlsChange>>,
+    log: RateLimitedLog,
+}
+
+/// Sessions that accept and send no message while this exists.
+pub(crate) struct Suspension(Vec<Arc<DtlsSession>>);
+
+impl Drop for Suspension {
+    fn drop(&mut self) {
+        self.0.iter().for_each(|session| session.resume());
+    }
 }
 
 struct HandshakeHandle {
@@ -162,6 +215,8 @@ impl DtlsListener {
             counters: Arc::default(),
             certificates: None,
             on_failure: Box::new(|_, _, _| ()),
+            store: None,
+            drain: Drain::default(),
         };
         DtlsListener::with_options(socket, keys, options)
     }
@@ -182,6 +237,10 @@ impl DtlsListener {
             sessions: Mutex::new(SessionTable::new(options.sessions_max)),
             cache: SessionCache::new(options.sessions_max),
             searches: Searches::default(),
+            lookups: Default::default(),
+            held_bytes: Arc::new(Semaphore::new(HELD_BYTES_MAX)),
+            retired: Mutex::default(),
+            log: RateLimitedLog::default(),
             options,
         }))
     }
@@ -189,7 +248,15 @@ impl DtlsListener {
     /// Receives datagrams until the future is dropped.
     pub async fn serve(self: &Arc<Self>, server: &Arc<Server>) {
         let receiving = udp::receive_all(&self.socket, |datagram, path| self.receive(server, datagram, path));
-        tokio::join!(receiving, self.run_searches(server), self.sweep(), self.follow_certificate_files());
+        tokio::join!(
+            receiving,
+            self.run_searches(server),
+            self.run_lookups(server, Extent::Port),
+            self.run_lookups(server, Extent::Address),
+            self.sweep(server),
+            self.follow_retirements(),
+            self.follow_certificate_files()
+        );
     }
 
     /// Returns the owners of all sessions.
@@ -204,12 +271,11 @@ impl DtlsListener {
         sessions.iter().filter(|session| is_meant(&session.owner)).for_each(|session| session.close());
     }
 
-    /// Closes the sessions of expired credentials, even if they are idle.
-    async fn sweep(&self) {
-        loop {
-            sleep(SWEEP_EVERY).await;
-            self.sessions.lock().sweep(clock::now_ms());
-        }
+    /// Stops the sessions of the matching owners until the result is dropped.
+    pub(crate) fn suspend_sessions(&self, is_meant: impl Fn(&PskOwner) -> bool) -> Suspension {
+        let sessions = self.sessions.lock();
+        let meant = sessions.iter().filter(|session| is_meant(&session.owner));
+        Suspension(meant.inspect(|session| session.suspend()).cloned().collect())
     }
 
     fn receive(self: &Arc<Self>, server: &Arc<Server>, datagram: Bytes, path: DatagramPath) {
@@ -252,33 +318,58 @@ impl DtlsListener {
         true
     }
 
-    fn deliver_by_address(&self, server: &Arc<Server>, datagram: &Bytes, path: DatagramPath) -> bool {
+    fn deliver_by_address(
+        self: &Arc<Self>,
+        server: &Arc<Server>,
+        datagram: &Bytes,
+        path: DatagramPath,
+    ) -> bool {
         let session = self.sessions.lock().at(path.peer).cloned();
         session.is_some_and(|session| self.deliver(server, &session, datagram, path))
     }
 
     /// Passes the messages of a datagram to the server. Returns false if the session cannot decrypt any.
     fn deliver(
-        &self,
+        self: &Arc<Self>,
         server: &Arc<Server>,
         session: &Arc<DtlsSession>,
         datagram: &Bytes,
         path: DatagramPath,
     ) -> bool {
-        let messages = session.open(datagram, path);
-        if messages.is_empty() {
-            return false;
-        }
-        if session.has_lapsed(clock::now_ms()) {
+        let Some(received) = session.open(datagram, path, &self.held_bytes) else { return false };
+        let now_ms = clock::now_ms();
+        if session.has_lapsed(now_ms) {
             session.close();
             return true;
         }
         self.sessions.lock().refresh(session);
-        for message in messages {
-            let link = Link::new(Arc::clone(&server.endpoint), Route::Dtls(Arc::clone(session)));
-            server.receive_datagram(link, message);
+        received.messages.into_iter().for_each(|message| self.pass_on(server, session, message));
+        self.options.counters.dropped.inc_by(received.dropped);
+        if received.skipped > 0 {
+            self.options.counters.skipped.inc_by(received.skipped);
+            renewal::skip_reserved(session);
         }
+        self.renew_if_due(server, session, now_ms);
         true
+    }
+
+    fn pass_on(&self, server: &Arc<Server>, session: &Arc<DtlsSession>, message: Bytes) {
+        server.receive_datagram(
+            Link::new(Arc::clone(&server.endpoint), Route::Dtls(Arc::clone(session))),
+            message,
+        );
+    }
+
+    fn add_session(
+        &self,
+        sessions: &mut SessionTable,
+        origin: Origin,
+        path: DatagramPath,
+    ) -> Arc<DtlsSession> {
+        let session =
+            Arc::new(DtlsSession::new(origin, self.socket.clone(), path, self.options.gauge.clone()));
+        sessions.insert(Arc::clone(&session)).inspect(|evicted| self.retire(evicted, Retirement::Evicted));
+        session
     }
 
     fn handle_client_hello(
@@ -345,6 +436,7 @@ impl DtlsListener {
                 return tracing::debug!(%address, why, "DTLS handshake failed");
             }
         };
+        self.renew_if_due(&server, &session, clock::now_ms());
         session.flush();
         let counters = &self.options.counters;
         let counter = if session.is_resumed { &counters.resumed } else { &counters.established };
@@ -373,12 +465,25 @@ impl DtlsListener {
                 let current = self.revocations.load(Ordering::Acquire);
                 if std::mem::replace(&mut revocations, current) == current {
                     end_handshake(&mut handshakes, path.peer, datagrams);
-                    let saved = SavedSession::new(&stream, &login);
-                    let gauge = self.options.gauge.clone();
-                    let session = Arc::new(DtlsSession::new(stream, login, self.socket.clone(), path, gauge));
-                    let predecessor = saved.and_then(|saved| self.cache.put(saved, session.number));
-                    sessions.insert(Arc::clone(&session), predecessor);
-                    return Ok((session, early_data));
+                    let number = rand::random();
+                    let predecessor =
+                        SavedSession::new(&stream, &login).and_then(|saved| self.cache.put(saved, number));
+                    for older in sessions.replace(&login.owner.identity, path.peer, predecessor) {
+                        older.discard();
+                        self.retire(&older, Retirement::Ended);
+                    }
+                    let mut client_random = [0; 32];
+                    stream.ssl().client_random(&mut client_random);
+                    let origin = Origin {
+                        number,
+                        login,
+                        is_resumed: stream.ssl().session_reused(),
+                        channel: Channel::after_handshake(stream),
+                        lease: Lease::new(clock::now_ms()),
+                        sequence: 0,
+                        client_random: Some(client_random),
+                    };
+                    return Ok((self.add_session(&mut sessions, origin, path), early_data));
                 }
             }
             let renewed = self.renew_login(&login, path.peer).await;

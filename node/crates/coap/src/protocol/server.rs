@@ -36,6 +36,8 @@ const SLOW_PING_TIMEOUT: Duration = Duration::from_millis(600);
 const ORDERED_MAX: usize = 1_024;
 /// A message that is retransmitted within the same period has the same [`Request::number`] at every edge.
 const DEDUPLICATION_SECONDS: u64 = 600;
+/// The period within a DTLS session, after which a peer may use a message ID again.
+const SESSION_DEDUPLICATION_SECONDS: u64 = 240;
 const ID_COUNTERS: usize = 4_096;
 const SWEEP_EVERY: Duration = Duration::from_secs(5);
 
@@ -299,7 +301,8 @@ impl Server {
             link.add_proof();
         }
         let is_confirmable = request.kind == Kind::Confirmable;
-        let may_reach_others = link.session().is_none() && is_confirmable && request.code != Code::GET;
+        let may_reach_others =
+            is_confirmable && request.code != Code::GET && (link.session().is_none() || link.is_stored());
         let number = may_reach_others.then(|| number_of(link, datagram));
         let mut response = pin!(async {
             let Answer { message, on_sent } = self.answer(link, &request, number).await?;
@@ -423,9 +426,14 @@ fn check_request(link: &Link, request: &Message) -> Result<(), Message> {
 }
 
 fn number_of(link: &Link, datagram: &[u8]) -> u64 {
-    let period = clock::since_1970().as_secs() / DEDUPLICATION_SECONDS;
+    let seconds = clock::since_1970().as_secs();
     let address = link.address();
-    let source = format!("{period} {} {} ", address.ip().to_canonical(), address.port());
+    let source = match link.session() {
+        Some(session) => format!("{} {session} ", seconds / SESSION_DEDUPLICATION_SECONDS),
+        None => {
+            format!("{} {} {} ", seconds / DEDUPLICATION_SECONDS, address.ip().to_canonical(), address.port())
+        }
+    };
     let hash = digest::digest(&digest::SHA256, &[source.as_bytes(), datagram].concat());
     u64::from_be_bytes(*hash.as_ref().first_chunk().expect("SHA-256 has 32 bytes"))
 }

@@ -3,12 +3,12 @@
 use crate::{
     config::Coap,
     metrics::CoapMetrics,
-    protocol::{HandshakeFailure, KeyFuture, PskLookup, PskOwner},
+    protocol::{HandshakeFailure, KeyFuture, Link, PskLookup, PskOwner},
 };
 use banyan_client::Client;
 use banyan_edge_core::{
     config::{ConfigError, SharedConfig},
-    guard::{DeviceLogin, Guard, LookupError, Removals},
+    guard::{Account, Guard, LookupError, Removals},
     inbound::EdgeContext,
     presence::Cause,
 };
@@ -16,7 +16,7 @@ use banyan_http::identity::device_key;
 use banyan_management::common::DeviceId;
 use banyan_model::{Path, Timestamp, security::KeyRef};
 use banyan_proto::v1::LoginKind;
-use banyan_registry::secrets::user_of_identity;
+use banyan_registry::{bootstrap, secrets::user_of_identity};
 use futures_util::future::BoxFuture;
 use parking_lot::RwLock;
 use std::{collections::HashMap, net::SocketAddr, sync::Arc, time::Duration};
@@ -24,8 +24,9 @@ use tokio::time::Instant;
 use tracing::warn;
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
-/// The index that marks a key from the registry. Root keys count from 1.
+/// The indexes of a device's key and of its bootstrap key in the registry. Root keys count from 1.
 const REGISTRY_INDEX: u32 = 0;
+const BOOTSTRAP_INDEX: u32 = u32::MAX;
 
 pub(super) struct Keys {
     pub(super) settings: Coap,
@@ -75,13 +76,13 @@ impl Keys {
             .as_ref()
             .map(|map| map.scl.clone())
             .ok_or("the edge has not connected to the cluster yet")?;
-        if let Some((key, login)) = self.find_in_registry(identity).await? {
-            let node = login.account.node();
+        if let Some((account, index, key)) = self.find_in_registry(identity).await? {
+            let node = account.node();
             return Ok(Some(PskOwner {
                 identity: identity.to_vec(),
                 key: key.into(),
-                entity: scl.address(&login.account.path),
-                origin: Some((KeyRef::Kmr { node, index: REGISTRY_INDEX }, node, Timestamp(i64::MAX))),
+                entity: scl.address(&account.path),
+                origin: Some((KeyRef::Kmr { node, index }, node, Timestamp(i64::MAX))),
             }));
         }
         let record =
@@ -101,17 +102,28 @@ impl Keys {
         }))
     }
 
-    /// Returns the current key of a device. A cached account is not used, because a wrong key cannot be noticed and retried.
-    async fn find_in_registry(&self, identity: &[u8]) -> Result<Option<(Vec<u8>, DeviceLogin)>, String> {
-        let account = self
-            .guard
-            .accounts()
-            .look_up(LoginKind::User, &user_of_identity(identity))
-            .await
-            .map_err(|error| error.to_string())?;
-        Ok(account.and_then(|account| {
-            account.secrets(false).next().map(|(secret, login)| (secret.key.to_vec(), login))
-        }))
+    /// Returns the key of an identity, with its device and its index. A cached account is not used, because a wrong key cannot be
+    /// noticed and retried.
+    async fn find_in_registry(
+        &self,
+        identity: &[u8],
+    ) -> Result<Option<(Arc<Account>, u32, Vec<u8>)>, String> {
+        let look_up = async |user: &str| {
+            self.guard.accounts().look_up(LoginKind::User, user).await.map_err(|error| error.to_string())
+        };
+        if let Some(user) = bootstrap::tagged_user(identity)
+            && let Some(account) = look_up(&user).await?
+            && let Some(key) = account.tagged_key(identity).map(<[u8]>::to_vec)
+        {
+            return Ok(Some((account, REGISTRY_INDEX, key)));
+        }
+        let user = user_of_identity(identity);
+        let Some(account) = look_up(&user).await? else { return Ok(None) };
+        let key = match account.bootstrap_key(&user) {
+            Some(key) => Some((BOOTSTRAP_INDEX, key.to_vec())),
+            None => account.secrets(false).next().map(|(secret, _)| (REGISTRY_INDEX, secret.key.to_vec())),
+        };
+        Ok(key.map(|(index, key)| (account, index, key)))
     }
 
     /// Completes the login of a device whose key is in the registry.
@@ -136,7 +148,7 @@ impl Keys {
         if let Some(device) = listed {
             return self.guard.presence().record(&device, cause, &detail, Some(peer));
         }
-        let name = user_of_identity(identity);
+        let name = bootstrap::tagged_user(identity).unwrap_or_else(|| user_of_identity(identity));
         [LoginKind::User, LoginKind::Certificate]
             .into_iter()
             .find_map(|kind| self.guard.record_failed_login((kind, &name), cause, &detail, peer));
@@ -168,7 +180,10 @@ impl PskLookup for Keys {
         if let Some(device) = self.local_path(owner).filter(banyan_registry::history::is_application) {
             self.guard.presence().record(&device, Cause::Connected, "DTLS", Some(peer));
         }
-        let Some((key @ KeyRef::Kmr { .. }, ..)) = owner.origin.clone() else { return };
+        let Some((key @ KeyRef::Kmr { .. }, ..)) = owner.origin.clone().filter(|_| !has_bootstrap_key(owner))
+        else {
+            return;
+        };
         let client = self.client.clone();
         let in_registry = self.local_path(owner).filter(|_| is_in_registry(owner));
         let (guard, secret) = (Arc::clone(&self.guard), owner.key.clone());
@@ -204,7 +219,16 @@ impl PskLookup for Keys {
 
 /// Returns true if a session's key is in the device registry.
 pub(super) fn is_in_registry(owner: &PskOwner) -> bool {
-    matches!(owner.origin, Some((KeyRef::Kmr { index: REGISTRY_INDEX, .. }, ..)))
+    matches!(owner.origin, Some((KeyRef::Kmr { index: REGISTRY_INDEX | BOOTSTRAP_INDEX, .. }, ..)))
+}
+
+/// Returns true if a peer has authenticated with the bootstrap key of an LwM2M device.
+pub fn is_bootstrap_login(link: &Link) -> bool {
+    link.owner().is_some_and(has_bootstrap_key)
+}
+
+fn has_bootstrap_key(owner: &PskOwner) -> bool {
+    matches!(owner.origin, Some((KeyRef::Kmr { index: BOOTSTRAP_INDEX, .. }, ..)))
 }
 
 pub(super) fn rejected_device_id(identity: &[u8]) -> DeviceId {

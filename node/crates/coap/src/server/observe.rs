@@ -140,6 +140,7 @@ impl Observers {
         let is_empty = instances.is_some() && response.code == Code::NOT_FOUND;
         let link = link.proved().await.ok().filter(|_| response.code.is_success() || is_empty);
         let Some(link) = link else { return reply };
+        link.add_observer();
         let responded = CancellationToken::new();
         let responding = responded.clone().drop_guard();
         let observation = self.insert(Observation {

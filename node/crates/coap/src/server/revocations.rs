@@ -21,8 +21,10 @@ use tracing::{debug, warn};
 const LOOKUPS_MAX: usize = 32;
 /// Delay before the devices whose status is unknown are looked up again.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// Time after which the sessions of a changed device are closed without knowing the change, which may be a block.
+/// Time after which the sessions of a changed device are suspended without knowing the change, which may be a block.
 const DECIDE_WITHIN: Duration = Duration::from_millis(700);
+/// Time after which suspended sessions are closed. Some devices then stay silent for a day.
+const SUSPENDED_MAX: Duration = Duration::from_secs(300);
 
 /// The parts of the CoAP listeners that apply the cluster's revocations.
 pub(super) struct Revocations {
@@ -123,7 +125,7 @@ impl KeyedSessions {
         }
     }
 
-    async fn close_revoked(&self, closures: &Closures) {
+    async fn close_revoked(self: &Arc<Self>, closures: &Closures) {
         if closures.everything || closures.closed.iter().any(|closure| matches!(closure, Closure::Node(_))) {
             self.removal.notify_one();
         }
@@ -151,17 +153,57 @@ impl KeyedSessions {
         }
     }
 
-    /// Revalidates keys of the cluster, and closes the sessions whose keys cannot be confirmed in time.
-    async fn look_up_again(&self, owners: Vec<PskOwner>, within: Duration) {
+    /// Revalidates keys of the cluster, and suspends the sessions whose keys cannot be confirmed in time.
+    async fn look_up_again(self: &Arc<Self>, owners: Vec<PskOwner>, within: Duration) {
+        let mut undecided = self.close_invalid(owners, within).await;
+        if undecided.is_empty() {
+            return;
+        }
+        let suspension = self.listener.suspend_sessions(has_identity_of(&undecided));
+        let sessions = Arc::clone(self);
+        tokio::spawn(async move {
+            let start = Instant::now();
+            loop {
+                undecided = sessions.close_invalid(undecided, KEYS_TIMEOUT).await;
+                if undecided.is_empty() {
+                    break;
+                }
+                if start.elapsed() >= SUSPENDED_MAX {
+                    warn!(count = undecided.len(), "closed DTLS sessions whose keys could not be looked up");
+                    sessions.listener.close_sessions(has_identity_of(&undecided));
+                    break;
+                }
+                sleep(RETRY_AFTER).await;
+            }
+            drop(suspension);
+        });
+    }
+
+    /// Closes the sessions whose keys are no longer valid, and returns the owners whose lookups have failed.
+    async fn close_invalid(&self, owners: Vec<PskOwner>, within: Duration) -> Vec<PskOwner> {
         let checks = stream::iter(owners).map(|owner| async move {
             let lookup = self.keys.find_in_cluster(&owner.identity, (Ipv4Addr::UNSPECIFIED, 0).into());
-            let present = timeout(within, lookup).await.ok().and_then(Result::ok).flatten();
-            present.is_none_or(|present| present.key != owner.key).then_some(owner.identity)
+            let present = timeout(within, lookup).await.ok().and_then(Result::ok);
+            (present.map(|present| present.is_some_and(|present| present.key == owner.key)), owner)
         });
-        let gone: Vec<Option<Vec<u8>>> = checks.buffer_unordered(LOOKUPS_MAX).collect().await;
-        let gone: HashSet<Vec<u8>> = gone.into_iter().flatten().collect();
-        if !gone.is_empty() {
-            self.listener.close_sessions(|owner| gone.contains(&owner.identity));
+        let mut checks = checks.buffer_unordered(LOOKUPS_MAX);
+        let mut invalid = Vec::new();
+        let mut undecided = Vec::new();
+        while let Some((is_valid, owner)) = checks.next().await {
+            match is_valid {
+                Some(true) => {}
+                Some(false) => invalid.push(owner),
+                None => undecided.push(owner),
+            }
         }
+        if !invalid.is_empty() {
+            self.listener.close_sessions(has_identity_of(&invalid));
+        }
+        undecided
     }
+}
+
+fn has_identity_of(owners: &[PskOwner]) -> impl Fn(&PskOwner) -> bool {
+    let identities: HashSet<&[u8]> = owners.iter().map(|owner| &owner.identity[..]).collect();
+    move |owner| identities.contains(&owner.identity[..])
 }

@@ -26,6 +26,7 @@ pub(super) fn rows(view: &DeviceView, with_facts: bool) -> Vec<Vec<String>> {
         ("last contact", &contact),
         ("user", &logins.user),
         ("secret", secret),
+        ("bootstrap identity", &logins.bootstrap),
         ("certificate", &logins.certificate),
         ("token", token),
     ];

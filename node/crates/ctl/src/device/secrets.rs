@@ -115,15 +115,22 @@ pub(super) async fn rotate(
     let rotated = async {
         let new_secret = secret.read(&registry, &device, None).await?;
         let result = registry.rotate(&device, new_secret.clone(), now).await.map_err(failed)?;
-        Ok((Protocol::stored(&result.protocol), Zeroizing::new(new_secret.password)))
+        Ok((result, Zeroizing::new(new_secret.password)))
     };
-    let (protocol, password) = secret.keep_file_if(rotated.await, &file)?;
-    let is_revoked = now || protocol.uses_key();
+    let (stored, password) = secret.keep_file_if(rotated.await, &file)?;
+    let protocol = Protocol::stored(&stored.protocol);
+    let is_revoked = now || protocol.uses_key() && !stored.has_pending_key;
     let mut result = json!({ "device": device, "revoked_old_secret": is_revoked });
     let password = secret.hand_over(file, &password, &mut result)?;
     output.print(result, || {
         let old = match protocol {
+            Protocol::Lwm2m if is_revoked && !now => {
+                "revoked; the device has no bootstrap key, so it is offline until you give it the new key"
+            }
             _ if is_revoked => "revoked",
+            Protocol::Lwm2m => {
+                "valid until the device uses the new one, which it fetches after its next update"
+            }
             Protocol::Tr069 => {
                 "valid until the device uses the new one, which it receives in its next session"
             }

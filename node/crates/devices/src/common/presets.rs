@@ -43,6 +43,8 @@ pub(crate) struct PresetRound {
     pub(crate) unexpanded: Vec<Change>,
     results: Vec<v1::AppliedPreset>,
     pub(crate) session: SessionKind,
+    /// True if an LwM2M device must bootstrap to fetch its new key.
+    pub(crate) has_pending_key: bool,
     /// The commands of campaigns, which the session sends after the desired values.
     pub(crate) commands: VecDeque<OpenCommand>,
 }
@@ -58,6 +60,7 @@ impl PresetRound {
             unexpanded: Vec::new(),
             results: Vec::new(),
             session: SessionKind::Ordinary,
+            has_pending_key: false,
             commands: VecDeque::new(),
         }
     }
@@ -177,6 +180,7 @@ impl ResultRecorder {
         let report = v1::DeviceReport { facts, session: round.session.into(), ..Default::default() };
         let result = self.report(device, round.protocol, report).await;
         let result = result.inspect_err(|_| _ = self.metrics.presets.failed.inc())?;
+        round.has_pending_key = result.has_pending_key;
         round.commands.extend(campaign_command(&result)?);
         let desired = round.desired.insert(result.desired);
         let change = |(index, source)| {

@@ -1,18 +1,21 @@
 //! Bootstrap for devices that leave the factory with only a bootstrap server (LwM2M 1.2 Core 6.1). Such a device is
-//! configured to use this SCL as its server, with the credential that it connected with and the values of its profile.
+//! configured to use this SCL as its server, with its credential and the values of its profile.
 
 use super::{
     Dropped, LwM2m,
     negotiation::{instance_of, is_same_instance, links},
     requester::{Reply, Requester, accepted, invalid, message},
 };
-use banyan_coap::protocol::{Answer, Code, Link, Message, option};
+use banyan_coap::{
+    is_bootstrap_login,
+    protocol::{Answer, Code, Link, Message, option},
+};
 use banyan_management::{
     common::Fault,
     lwm2m::{Entry, Registration, ResourcePath, Value},
 };
 use banyan_model::{Entity, Path};
-use banyan_registry::{Protocol, secrets::identity_of_user};
+use banyan_registry::Protocol;
 use std::sync::Arc;
 use tracing::{debug, info, warn};
 
@@ -92,16 +95,18 @@ impl LwM2m {
         })
     }
 
-    /// Returns the key that the device has connected with. A device with a certificate gets its key in the registry, if any.
+    /// Returns the key that the device has connected with. A device with a certificate or a bootstrap key gets its key in the
+    /// registry, if any.
     async fn pre_shared_key(&self, device: &Path, link: &Link) -> Result<Option<PreSharedKey>, String> {
-        if !link.has_certificate() {
+        if !link.has_certificate() && !is_bootstrap_login(link) {
             return Ok(link.owner().map(|owner| (owner.identity.clone(), owner.key.to_vec())));
         }
         let account = self.guard.accounts().at(device).await.map_err(|error| error.to_string())?;
-        Ok(account.and_then(|account| {
-            let (secret, _) = account.secrets(false).next()?;
-            Some((identity_of_user(account.user()), secret.key.to_vec()))
-        }))
+        let key = account.and_then(|account| account.key_to_bootstrap());
+        if key.is_none() && !link.has_certificate() {
+            return Err("the device has no key to bootstrap".to_owned());
+        }
+        Ok(key)
     }
 
     async fn provision(&self, requester: &mut Requester<'_>, key: Option<PreSharedKey>) -> Reply<()> {

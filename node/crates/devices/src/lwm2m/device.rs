@@ -7,7 +7,7 @@ use super::{
     record::{Observation, Record, State},
     requester::Traits,
 };
-use banyan_coap::protocol::Link;
+use banyan_coap::{IdleSessions, protocol::Link};
 use banyan_model::Path;
 use banyan_registry::{Protocol, profile::Profile};
 use lru::LruCache;
@@ -32,13 +32,43 @@ const SETUP_RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
 pub(super) struct DeviceCache {
     pub(super) devices: LruCache<Path, Arc<Device>>,
+    /// The devices whose DTLS session has left this edge. Only the expiry of their registrations remains to be done.
+    pub(super) absent: LruCache<Path, Absence>,
     /// The devices without a key.
     pub(super) keyless: LruCache<Clue, Weak<Device>>,
 }
 
+#[derive(Clone, Copy)]
+pub(super) struct Absence {
+    pub(super) last_heard: Instant,
+    pub(super) valid_for: Duration,
+    address: SocketAddr,
+}
+
 impl DeviceCache {
     pub(super) fn new() -> DeviceCache {
-        DeviceCache { devices: LruCache::sparse(DEVICES_MAX), keyless: LruCache::sparse(CLUES_MAX) }
+        DeviceCache {
+            devices: LruCache::sparse(DEVICES_MAX),
+            absent: LruCache::sparse(DEVICES_MAX),
+            keyless: LruCache::sparse(CLUES_MAX),
+        }
+    }
+
+    /// Forgets most of a device whose DTLS session is closed, unless it is in use.
+    pub(super) fn shrink(&mut self, device: &Arc<Device>) {
+        let contact = device.contact.lock();
+        // The cache and the caller have one reference each.
+        let is_unused = Arc::strong_count(device) == 2
+            && self.devices.peek(&device.path).is_some_and(|known| Arc::ptr_eq(known, device));
+        if is_unused && contact.has_closed_session() {
+            let absence = Absence {
+                last_heard: contact.last_heard,
+                valid_for: contact.record.valid_for(),
+                address: contact.address,
+            };
+            self.devices.pop(&device.path);
+            self.absent.put(device.path.clone(), absence);
+        }
     }
 }
 
@@ -89,8 +119,16 @@ pub(super) struct PendingWork {
 }
 
 impl Contact {
+    /// Returns true if the device's DTLS session is closed, and no observation waits for its renewal.
+    pub(super) fn has_closed_session(&self) -> bool {
+        self.link.owner().is_some()
+            && self.link.is_closed()
+            && !self.needs.observations
+            && self.needs.ended.is_empty()
+    }
+
     pub(super) fn is_on(&self, link: &Link) -> bool {
-        self.link.session() == link.session() && self.address == link.address()
+        self.link.session() == link.session() && self.address == link.address() && !self.link.is_closed()
     }
 
     /// Replaces the cached registration, unless a concurrent request has already brought a newer one.
@@ -153,6 +191,41 @@ impl LwM2m {
         record: Record,
     ) -> Result<Arc<Device>, String> {
         self.guard.presence().contact(&path, Protocol::Lwm2m, record.valid_for());
+        self.attach(path, link, record).await
+    }
+
+    /// Returns a device with an open link. For one that is always listening, this may continue a stored DTLS session.
+    pub(super) async fn reachable_device(
+        &self,
+        path: Path,
+        idle: &IdleSessions,
+    ) -> Result<Option<Arc<Device>>, String> {
+        let known = self.memory.lock().devices.peek(&path).cloned();
+        let link = known.as_ref().map(|device| device.contact.lock().link.clone());
+        if link.as_ref().is_some_and(|link| !link.is_closed()) {
+            return Ok(known);
+        }
+        if !idle.may_exist() {
+            return Ok(None);
+        }
+        let record = self.load_record(&path).await?;
+        let Some(record) = record.filter(|record| !record.is_keyless && !record.registration.is_queued)
+        else {
+            return Ok(None);
+        };
+        let remembered = self.memory.lock().absent.peek(&path).map(|absence| absence.address);
+        let Some(address) = link.map(|link| link.address()).or(remembered).or(record.address) else {
+            return Ok(None);
+        };
+        let Some(link) = idle.link_to(&self.scl.address(&path), address.ip()).await else { return Ok(None) };
+        if banyan_coap::is_bootstrap_login(&link) {
+            return Ok(None);
+        }
+        self.attach(path, &link, record).await.map(Some)
+    }
+
+    /// Makes a link that of a device.
+    async fn attach(&self, path: Path, link: &Link, record: Record) -> Result<Arc<Device>, String> {
         let record = Arc::new(record);
         let known = self.memory.lock().devices.get(&path).cloned();
         let is_new = known.is_none();
@@ -219,6 +292,8 @@ impl LwM2m {
             setup_retried_at: None,
         };
         let device = Device { path: path.clone(), contact: Mutex::new(contact), turn: Semaphore::new(1) };
-        Ok(Arc::clone(self.memory.lock().devices.get_or_insert(path, || Arc::new(device))))
+        let mut memory = self.memory.lock();
+        memory.absent.pop(&path);
+        Ok(Arc::clone(memory.devices.get_or_insert(path, || Arc::new(device))))
     }
 }

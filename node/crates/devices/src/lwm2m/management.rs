@@ -3,7 +3,7 @@
 use super::LwM2m;
 use crate::metrics::DeviceMetrics;
 use banyan_coap::{
-    Management, ManagementServer,
+    IdleSessions, Management, ManagementServer,
     config::Coap,
     protocol::{Answer, Code, Link, Message, option},
 };
@@ -30,6 +30,10 @@ impl Management for LwM2mSetup {
         request
             .value(option::URI_PATH)
             .is_some_and(|first| matches!(&first[..], b"rd" | b"bs" | b"bspack" | b"dp"))
+    }
+
+    fn is_bootstrap(&self, request: &Message) -> bool {
+        request.value(option::URI_PATH).is_some_and(|first| matches!(&first[..], b"bs" | b"bspack"))
     }
 
     fn open(
@@ -66,7 +70,7 @@ impl ManagementServer for Server {
         self.0.refuse(endpoint, link, code, reason)
     }
 
-    fn wake(&self, job: u64, scl: &str) -> Delivery {
-        self.0.wake(job, scl)
+    fn wake<'a>(&'a self, job: u64, scl: &'a str, idle: &'a IdleSessions) -> BoxFuture<'a, Delivery> {
+        Box::pin(self.0.wake(job, scl, idle))
     }
 }

@@ -70,6 +70,7 @@ impl Lwm2mSession<'_> {
         }
         let changes = results.try_start_presets(&device.path, description, &mut round).await;
         let changes = changes.map_err(|error| SessionError::Tree(error.to_string()))?;
+        self.has_pending_key = round.has_pending_key;
         let (profile, mut faults) = self.server.profile_of(&round);
         device.contact.lock().profile = Arc::clone(&profile);
         self.requester.profile = profile;

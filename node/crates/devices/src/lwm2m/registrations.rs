@@ -181,7 +181,12 @@ impl LwM2m {
             tokio::time::sleep(EXPIRE_EVERY).await;
             let mut devices: Vec<_> =
                 self.memory.lock().devices.iter().map(|(_, device)| Arc::clone(device)).collect();
-            devices.retain(|device| is_silent(device));
+            for device in &devices {
+                if device.contact.lock().has_closed_session() {
+                    self.memory.lock().shrink(device);
+                }
+            }
+            devices.retain(|device| is_silent(device) && self.memory.lock().devices.contains(&device.path));
             let server = &self;
             let expire = |device: Arc<Device>| async move {
                 if let Err(why) = server.expire(&device).await {
@@ -189,6 +194,20 @@ impl LwM2m {
                 }
             };
             stream::iter(devices).for_each_concurrent(EXPIRIES_MAX, expire).await;
+            let overdue: Vec<Path> = {
+                let memory = self.memory.lock();
+                let overdue = memory
+                    .absent
+                    .iter()
+                    .filter(|(_, absence)| absence.last_heard.elapsed() > absence.valid_for);
+                overdue.map(|(path, _)| path.clone()).collect()
+            };
+            let expire = |path: Path| async move {
+                if let Err(why) = server.expire_absent(&path).await {
+                    warn!(device = %path, why, "failed to end an expired LwM2M registration; retrying");
+                }
+            };
+            stream::iter(overdue).for_each_concurrent(EXPIRIES_MAX, expire).await;
         }
     }
 
@@ -198,17 +217,40 @@ impl LwM2m {
             // Another edge may have written a longer lifetime.
             let record = Arc::new(record);
             device.contact.lock().cache(&record);
-            if !is_silent(device) || !self.delete_record(&device.path, &record).await? {
+            if !is_silent(device) || !self.end_registration(&device.path, &record).await? {
                 return Ok(());
             }
-            info!(device = %device.path, "LwM2M registration expired");
-            self.metrics.lwm2m.expired.inc();
-            self.guard.presence().record(&device.path, Cause::RegistrationExpired, "", None);
         }
         if is_silent(device) {
             self.memory.lock().devices.pop(&device.path);
         }
         Ok(())
+    }
+
+    async fn expire_absent(&self, path: &Path) -> Result<(), String> {
+        if let Some(record) = self.load_record(path).await?.filter(|record| record.edge == self.edge) {
+            // The device may have returned, and another edge may have written a longer lifetime.
+            let is_silent = self.memory.lock().absent.peek_mut(path).is_some_and(|absence| {
+                absence.valid_for = record.valid_for();
+                absence.last_heard.elapsed() > absence.valid_for
+            });
+            if !is_silent || !self.end_registration(path, &record).await? {
+                return Ok(());
+            }
+        }
+        self.memory.lock().absent.pop(path);
+        Ok(())
+    }
+
+    /// Returns false if the registration has changed since it was read.
+    async fn end_registration(&self, path: &Path, record: &Record) -> Result<bool, String> {
+        let is_deleted = self.delete_record(path, record).await?;
+        if is_deleted {
+            info!(device = %path, "LwM2M registration expired");
+            self.metrics.lwm2m.expired.inc();
+            self.guard.presence().record(path, Cause::RegistrationExpired, "", None);
+        }
+        Ok(is_deleted)
     }
 }
 

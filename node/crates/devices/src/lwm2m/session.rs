@@ -40,6 +40,8 @@ pub(super) struct Lwm2mSession<'a> {
     pub(super) setup: Setup,
     /// True in the first session after a Register.
     pub(super) has_registered: bool,
+    /// True if the device must bootstrap to fetch its new key.
+    pub(super) has_pending_key: bool,
     pub(super) state: DeviceState,
 }
 
@@ -86,6 +88,7 @@ impl<'a> Lwm2mSession<'a> {
             requester,
             record,
             has_registered: !setup.is_described,
+            has_pending_key: false,
             setup,
             state,
         })
@@ -130,7 +133,11 @@ impl<'a> Lwm2mSession<'a> {
             of_campaigns.extend(Box::pin(due).await);
         }
         // Last, because the device may restart.
-        self.run_commands(of_campaigns).await
+        self.run_commands(of_campaigns).await?;
+        if self.has_pending_key {
+            Box::pin(self.trigger_bootstrap()).await?;
+        }
+        Ok(())
     }
 
     /// Stores what the session has achieved, even if it was aborted.

@@ -11,7 +11,7 @@ use banyan_client::{Client, RequestError, registry::Registry};
 use banyan_model::{Path, security::M2mNodeId};
 use banyan_net::{ConnectionSlot, FairQueue, TenantId};
 use banyan_proto::v1::{self, LoginKind, RegistryStatus, registry_operation::Kind};
-use banyan_registry::{Protocol, device, password_hash::PasswordHash};
+use banyan_registry::{Protocol, bootstrap, device, password_hash::PasswordHash, secrets::identity_of_user};
 use bytes::Bytes;
 use std::{num::NonZeroUsize, sync::Arc, time::Duration};
 use tokio::time::timeout;
@@ -330,6 +330,31 @@ impl Account {
     pub fn user(&self) -> &str {
         let user = self.stored.logins.as_ref().map(|logins| logins.user.as_str());
         user.filter(|user| !user.is_empty()).unwrap_or(&self.stored.name)
+    }
+
+    /// Returns the bootstrap key, if a user is the device's bootstrap identity.
+    pub fn bootstrap_key(&self, user: &str) -> Option<&[u8]> {
+        self.stored.logins.as_ref().filter(|logins| logins.bootstrap == user)?;
+        Some(&self.stored.bootstrap.as_ref()?.secret.as_ref()?.key)
+    }
+
+    /// Returns the current or the next key, if an identity has its tag.
+    pub fn tagged_key(&self, identity: &[u8]) -> Option<&[u8]> {
+        let mut secrets = [&self.stored.current, &self.stored.next].into_iter().flatten();
+        let tagged =
+            secrets.find(|secret| bootstrap::tagged_identity(self.user(), &secret.digest) == identity)?;
+        Some(&tagged.secret.as_ref()?.key)
+    }
+
+    /// Returns the identity and the key that a bootstrap must give the device.
+    pub fn key_to_bootstrap(&self) -> Option<(Vec<u8>, Vec<u8>)> {
+        let (identity, stored) = match (&self.stored.current, &self.stored.next) {
+            (Some(_), Some(next)) if self.stored.sends_next => {
+                (bootstrap::tagged_identity(self.user(), &next.digest), next)
+            }
+            (current, next) => (identity_of_user(self.user()), current.as_ref().or(next.as_ref())?),
+        };
+        Some((identity, stored.secret.as_ref()?.key.to_vec()))
     }
 
     /// Returns the password that the device is known to have.

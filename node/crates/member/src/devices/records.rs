@@ -85,7 +85,15 @@ async fn refresh_contacts(router: &RequestRouter, shard: &ShardHandle) -> Result
             return Ok(());
         }
         let now_ms = clock::now().0;
-        presence.connected_devices().map(|(name, protocol)| (name.to_owned(), protocol, now_ms)).collect()
+        let contact = |protocol: &str| v1::DeviceContact {
+            protocol: protocol.to_owned(),
+            at_ms: now_ms,
+            online_ms: None,
+        };
+        presence
+            .connected_devices()
+            .map(|(name, protocol)| (name.to_owned(), contact(protocol.name())))
+            .collect()
     };
     router.store_contacts(shard, contacts, now + TIMEOUT).await
 }

@@ -2,9 +2,10 @@
 //!
 //! `write` executes batches, `scls` creates the scls of new devices, and `query` reads. Only the leader knows `presence`, which devices are online, and the newest events of
 //! their `histories`. `rollouts` finds the open campaigns, and `attempts` gives a device their commands.
-//! `secret_values` seals and opens the desired values that are secrets.
+//! `secret_values` seals and opens the desired values that are secrets, and `dtls` the keys of sessions.
 
 mod attempts;
+mod dtls;
 mod histories;
 mod presence;
 mod query;

@@ -21,6 +21,8 @@ const DIGEST_BYTES: usize = 16;
 pub(crate) struct DeviceSecrets {
     cipher: Secret,
     digests: hmac::Key,
+    /// Derives a key for each DTLS session, because a fleet has more handshakes than one key may have random nonces.
+    sessions: hmac::Key,
 }
 
 impl Keys {
@@ -49,6 +51,7 @@ impl DeviceSecrets {
         DeviceSecrets {
             cipher,
             digests: hmac::Key::new(hmac::HMAC_SHA256, derive(b"banyan device digest v1").as_ref()),
+            sessions: hmac::Key::new(hmac::HMAC_SHA256, derive(b"banyan dtls session v1").as_ref()),
         }
     }
 
@@ -65,6 +68,29 @@ impl DeviceSecrets {
             sealed: seal_bytes(&self.cipher, device.as_bytes(), &plain)?.into(),
             digest: digest.sign().as_ref()[..DIGEST_BYTES].to_vec().into(),
         })
+    }
+
+    /// Seals the secrets of a DTLS session so that they open only for it.
+    pub(crate) fn seal_session(
+        &self,
+        session: &v1::DtlsSession,
+        secrets: &v1::DtlsSecrets,
+    ) -> Result<Vec<u8>, KeysError> {
+        Ok(seal_bytes(&self.session_key(session), &[], &Zeroizing::new(secrets.encode_to_vec()))?)
+    }
+
+    pub(crate) fn open_session(&self, session: &v1::DtlsSession) -> Result<v1::DtlsSecrets, KeysError> {
+        let plain = open_bytes(&self.session_key(session), &[], &session.sealed)?;
+        Ok(v1::DtlsSecrets::decode(plain.as_slice()).map_err(banyan_proto::convert::ConversionError::from)?)
+    }
+
+    fn session_key(&self, session: &v1::DtlsSession) -> Secret {
+        let mut name = hmac::Context::with_key(&self.sessions);
+        name.update(&session.cluster.to_be_bytes());
+        session.key.iter().for_each(|key| name.update(&key.encode_to_vec()));
+        let mut key = Secret::default();
+        key.copy_from_slice(name.sign().as_ref());
+        key
     }
 
     /// Returns true if a secret was sealed for this device, with this cluster's data key.
@@ -89,6 +115,19 @@ impl DeviceSecrets {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_keys_of_a_dtls_session_open_only_for_it_and_in_its_cluster() {
+        let keys = DeviceSecrets::new(&Secret::new([1; 32]));
+        let secrets = v1::DtlsSecrets { key_block: vec![7; 40].into(), ..Default::default() };
+        let key = |id| Some(v1::DtlsSessionKey { id, ..Default::default() });
+        let mut session = v1::DtlsSession { key: key(1), cluster: 1, ..Default::default() };
+        session.sealed = keys.seal_session(&session, &secrets).unwrap().into();
+        assert!(!session.sealed.windows(8).any(|eight| eight == [7; 8]));
+        assert_eq!(keys.open_session(&session).unwrap(), secrets);
+        assert!(keys.open_session(&v1::DtlsSession { key: key(2), ..session.clone() }).is_err());
+        assert!(keys.open_session(&v1::DtlsSession { cluster: 2, ..session }).is_err());
+    }
 
     #[test]
     fn a_secret_opens_only_for_its_device_and_with_its_data_key() {

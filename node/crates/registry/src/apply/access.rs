@@ -6,6 +6,10 @@ use banyan_model::TreeView;
 use banyan_proto::v1::{self, RegistryStatus};
 use std::mem;
 
+/// The device may already have received that secret, and would be locked out without it.
+pub(super) const UNUSED_SECRET: &str =
+    "the device has not used its last new password yet; wait for its next session, or use --now";
+
 impl<V: TreeView> Context<'_, V> {
     pub(super) fn block(&mut self, name: &str, block: v1::BlockDevice) -> Applied<V> {
         // The scl may be older than the registry.
@@ -29,23 +33,26 @@ impl<V: TreeView> Context<'_, V> {
         self.change(name, |record| {
             let secret = sealed(rotate.secret)?.ok_or("the secret is missing")?;
             let protocol = Protocol::stored(&record.protocol);
-            if rotate.is_immediate || protocol.uses_key() {
+            if rotate.is_immediate || protocol.uses_key() && record.bootstrap.is_none() {
                 let before = record.clone();
                 let is_same = is(before.current.as_ref(), &secret.digest);
                 replace_secret(record, before.current.clone().filter(|_| is_same).unwrap_or(secret));
-                return Ok((*record != before).then(|| v1::DeviceNotice { revokes_added_keys: true, ..closing() }));
+                return Ok(
+                    (*record != before).then(|| v1::DeviceNotice { revokes_added_keys: true, ..closing() })
+                );
             }
             if record.logins.as_ref().is_some_and(|logins| !logins.token.is_empty()) {
-                return Err("the device has a token; replace it with --now, or import another with --rotate".to_owned());
+                return Err("the device has a token; replace it with --now, or import another with --rotate"
+                    .to_owned());
             }
             if is(record.current.as_ref(), &secret.digest) || is(record.next.as_ref(), &secret.digest) {
                 return Ok(None);
             }
             if record.sends_next {
-                // The device may already have received that password, and would be locked out without it.
-                return Err("the device has not used its last new password yet; wait for its next session, or use --now".to_owned());
+                return Err(UNUSED_SECRET.to_owned());
             }
-            (record.next, record.sends_next) = (Some(secret), protocol == Protocol::Tr069);
+            (record.next, record.sends_next) =
+                (Some(secret), protocol == Protocol::Tr069 || record.bootstrap.is_some());
             Ok(Some(closing()))
         })
     }

@@ -88,6 +88,7 @@ impl<V: TreeView> Context<'_, V> {
                     && contact.at_ms - record.contact_ms >= RARE_CONTACT_MS;
                 record.contact_ms = contact.at_ms;
             }
+            record.online_ms = contact.online_ms.unwrap_or(record.online_ms);
         })
     }
 

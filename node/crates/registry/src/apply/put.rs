@@ -1,6 +1,12 @@
 //! Adds a device with its scl, and claims its login names.
 
-use super::{Applied, Context, access::replace_secret, enroll::enroll, is, rejection, result, sealed};
+use super::{
+    Applied, Context,
+    access::{UNUSED_SECRET, replace_secret},
+    bootstrap::{check_bootstrap_key, set_bootstrap_key},
+    enroll::enroll,
+    is, rejection, result, sealed,
+};
 use crate::{Protocol, device, records, secret_values, values};
 use banyan_model::{TreeView, announce::scl_path, key::Key};
 use banyan_proto::v1::{self, LoginKind, PutMode, RegistryStatus};
@@ -8,7 +14,7 @@ use banyan_proto::v1::{self, LoginKind, PutMode, RegistryStatus};
 impl<V: TreeView> Context<'_, V> {
     pub(super) fn put(&mut self, name: &str, put: v1::PutDevice) -> Applied<V> {
         // A device's name is also one of its user names.
-        if put.secret.is_some()
+        if (put.secret.is_some() || put.bootstrap.is_some())
             && let Some(holder) = records::login(self.tree.view(), LoginKind::User, name)?
         {
             return Ok(v1::RegistryResult { holder: Some(holder), ..result(RegistryStatus::Taken) });
@@ -111,8 +117,12 @@ fn update(
             (record.is_blocked, notice.accepts) = (true, false);
         }
     }
+    if let Some(key) = put.bootstrap {
+        notice.closes |= set_bootstrap_key(record, key, mode)?;
+    }
     notice.closes |= set_logins(record, put.logins.unwrap_or_default(), mode)?;
     notice.closes |= remove_logins(record, &removed_logins)?;
+    check_bootstrap_key(record)?;
     Ok(notice)
 }
 
@@ -205,8 +215,15 @@ fn add_secret(
     if !is_import && record.is_blocked {
         // Whatever the device had when it was blocked may be in the wrong hands.
         replace_secret(record, secret);
+        record.bootstrap = None;
+        record.logins.iter_mut().for_each(|logins| logins.bootstrap.clear());
         record.is_blocked = false;
         notice.revokes_all = true;
+    } else if record.bootstrap.is_some() {
+        if record.sends_next {
+            return Err(UNUSED_SECRET.to_owned());
+        }
+        (record.next, record.sends_next) = (Some(secret), true);
     } else if may_use_another && !protocol.uses_key() {
         (record.next, record.sends_next) = (Some(secret), false);
     } else {
@@ -226,6 +243,7 @@ fn set_logins(record: &mut v1::DeviceRecord, new: v1::DeviceLogins, mode: PutMod
         ("certificate", &mut after.certificate, new.certificate),
         ("token", &mut after.token, new.token),
         ("common login or serial number", &mut after.enrollment, new.enrollment),
+        ("bootstrap identity", &mut after.bootstrap, new.bootstrap),
     ] {
         device::check_login(what, &new)?;
         if new.is_empty() || *known == new {

@@ -35,6 +35,9 @@ fn merge(record: &mut DeviceRecord, added: DeviceRecord) -> &'static str {
     if device::has_credentials(&added) {
         record.protocol = added.protocol;
         record.enrollment = None;
+        // The earlier bootstrap key would fetch the secret with which the device was added again.
+        record.bootstrap = added.bootstrap;
+        record.logins.iter_mut().for_each(|logins| logins.bootstrap.clear());
     }
     record.is_blocked |= added.is_blocked;
     record.contact_ms = record.contact_ms.max(added.contact_ms);
@@ -52,11 +55,14 @@ fn merge(record: &mut DeviceRecord, added: DeviceRecord) -> &'static str {
     ] {
         newer.into_iter().for_each(|value| values::set(all, value));
     }
-    if let Some(v1::DeviceLogins { user, certificate, token, .. }) = added.logins {
+    if let Some(v1::DeviceLogins { user, certificate, token, bootstrap, .. }) = added.logins {
         let logins = record.logins.get_or_insert_default();
-        for (login, newer) in
-            [(&mut logins.user, user), (&mut logins.certificate, certificate), (&mut logins.token, token)]
-        {
+        for (login, newer) in [
+            (&mut logins.user, user),
+            (&mut logins.certificate, certificate),
+            (&mut logins.token, token),
+            (&mut logins.bootstrap, bootstrap),
+        ] {
             if !newer.is_empty() {
                 *login = newer;
             }

@@ -7,7 +7,7 @@ use crate::{
 use banyan_proto::v1::DeviceValue;
 
 /// The fields with their usual headings. If a table has several headings of a field, the first in this list counts.
-const HEADINGS: [(&str, &[&str]); 15] = [
+const HEADINGS: [(&str, &[&str]); 17] = [
     (
         "name",
         &[
@@ -29,6 +29,8 @@ const HEADINGS: [(&str, &[&str]); 15] = [
     ("password_hash", &["passwordhash"]),
     ("salt", &["salt"]),
     ("key_hex", &["keyhex", "pskhex", "hexkey"]),
+    ("bootstrap_identity", &["bootstrapidentity", "bootstrapuser", "bsidentity", "bspskid"]),
+    ("bootstrap_key_hex", &["bootstrapkeyhex", "bootstrappskhex", "bskeyhex", "bspskhex"]),
     ("certificate", &["certificate", "commonname", "cn"]),
     ("token", &["token", "accesstoken"]),
     ("protocol", &["protocol"]),
@@ -92,6 +94,12 @@ pub(super) fn known(headings: &[&str], options: &[DeviceValue]) -> Result<Vec<Op
             usual.iter().find_map(|usual| names.iter().position(|name| name == usual).filter(is_free));
         if let Some(at) = found.filter(|_| !columns.contains(&Some(Column::Field(field)))) {
             columns[at] = Some(Column::Field(field));
+        }
+    }
+    // Without a key, the column is a label, as in release 0.4.0.
+    if !columns.contains(&Some(Column::Field("bootstrap_key_hex"))) {
+        for column in &mut columns {
+            column.take_if(|column| *column == Column::Field("bootstrap_identity"));
         }
     }
     Ok(columns)

@@ -251,6 +251,8 @@ fn fill(
             Column::Field("salt") => salt = text,
             Column::Field("identity_hex") => identity_hex = text,
             Column::Field("key_hex") => key_hex = text,
+            Column::Field("bootstrap_identity") => text.clone_into(&mut device.logins.bootstrap),
+            Column::Field("bootstrap_key_hex") => device.bootstrap_key = secrets::parse("", text)?,
             Column::Field("token") => device.logins.token = secrets::new_token_login(text)?,
             Column::Field(fact) => values::set(&mut device.facts, values::value(*fact, text)),
             Column::Label(key) => {

@@ -102,7 +102,11 @@ fn a_device_counts_as_rarely_connected_from_its_second_contact() {
     for (hours, expected) in [(1, false), (25, true), (26, false)] {
         shard.run(
             "a",
-            Kind::Contact(v1::DeviceContact { protocol: "tr069".to_owned(), at_ms: hours * 3_600_000 }),
+            Kind::Contact(v1::DeviceContact {
+                protocol: "tr069".to_owned(),
+                at_ms: hours * 3_600_000,
+                online_ms: None,
+            }),
         );
         assert_eq!(shard.record("a").connects_rarely, expected, "{hours}");
     }

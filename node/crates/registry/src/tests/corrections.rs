@@ -21,7 +21,10 @@ impl Shard {
     }
 
     fn contact(&mut self) {
-        self.run("a", Kind::Contact(v1::DeviceContact { protocol: "mqtt".to_owned(), at_ms: 7 }));
+        self.run(
+            "a",
+            Kind::Contact(v1::DeviceContact { protocol: "mqtt".to_owned(), at_ms: 7, online_ms: None }),
+        );
     }
 }
 

@@ -8,6 +8,23 @@ fn registry_records_are_written_byte_for_byte() {
     message("registry.device", &device());
     message("registry.login", &v1::LoginPointer { device: "box-7".to_owned(), at_ms: AT.0 });
     message("registry.notice", &notice());
+    let session = v1::DtlsSession {
+        key: Some(v1::DtlsSessionKey { ip: DIGEST, entity: 1, id: 2 }),
+        port: 3,
+        holder: 4,
+        version: 5,
+        received: 6,
+        receive_limit: 7,
+        send_limit: 8,
+        expires_ms: AT.0,
+        listener: 9,
+        local_ip: DIGEST,
+        secrets: None,
+        sealed: "sealed".into(),
+        cluster: 10,
+        was_taken: true,
+    };
+    message("registry.dtls", &session);
     let event = v1::DeviceEvent {
         cause: v1::DeviceEventCause::WrongSecret.into(),
         detail: "detail".to_owned(),
@@ -82,7 +99,7 @@ fn device() -> v1::DeviceRecord {
     v1::DeviceRecord {
         name: "box-7".to_owned(),
         protocol: "tr069".to_owned(),
-        logins: Some(v1::DeviceLogins { user, certificate, token, enrollment: String::new() }),
+        logins: Some(v1::DeviceLogins { user, certificate, token, ..Default::default() }),
         current: secret("current"),
         next: secret("next"),
         factory: secret("factory"),
@@ -110,6 +127,8 @@ fn device() -> v1::DeviceRecord {
         secrets: Vec::new(),
         enrollment: None,
         connects_rarely: false,
+        bootstrap: None,
+        online_ms: 0,
     }
 }
 

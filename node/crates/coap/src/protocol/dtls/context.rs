@@ -1,6 +1,6 @@
 //! OpenSSL's settings for all handshakes. Its callbacks must not block, so they only read the results of earlier lookups.
 
-use super::resumption::RESUMABLE_FOR;
+use super::{channel::MESSAGE_BYTES_MAX, datagrams::MTU, resumption::RESUMABLE_FOR};
 use openssl::{
     error::ErrorStack,
     ex_data::Index,
@@ -25,10 +25,6 @@ const SIGNATURES: &str = "ECDSA+SHA256:ECDSA+SHA384:ECDSA+SHA512";
 /// `SSL_OP_NO_ENCRYPT_THEN_MAC`. With that extension, a record with a wrong MAC closes the session, and anyone can send
 /// such a record.
 const NO_ENCRYPT_THEN_MAC: SslOptions = SslOptions::from_bits_retain(1 << 19);
-/// Maximum size of a datagram with handshake messages.
-pub(super) const MTU: u16 = 1_200;
-/// Maximum size of an outgoing message, which determines the size of each session's write buffer.
-pub(super) const MESSAGE_BYTES_MAX: u16 = 2_048;
 
 /// The secrets that OpenSSL may request during one handshake.
 #[derive(Default)]

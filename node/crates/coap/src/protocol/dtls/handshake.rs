@@ -6,10 +6,10 @@
 use super::{
     DtlsListener, HANDSHAKES_MAX, WAITING_MAX,
     context::Secrets,
+    datagrams::Datagrams,
     hello::{Prelude, access_denied, records},
     login::{Chain, Login, LoginError, common_name},
     resumption::SavedSession,
-    session::Datagrams,
 };
 use crate::protocol::{DatagramPath, psk_owner::PskOwner};
 use banyan_net::tls::CertificateDer;

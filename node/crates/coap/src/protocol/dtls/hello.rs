@@ -1,19 +1,20 @@
-//! The unencrypted messages of a DTLS handshake that are read before OpenSSL gets them (RFC 6347 4.1, 4.2.1).
+//! The headers of records, and the unencrypted messages of a handshake that are read before OpenSSL gets them (RFC 6347 4.1, 4.2.1).
 
 use bytes::BufMut;
 
 const RECORD_HEADER: usize = 13;
 const HANDSHAKE_HEADER: usize = 12;
 const CHANGE_CIPHER_SPEC: u8 = 20;
-const ALERT: u8 = 21;
-const HANDSHAKE: u8 = 22;
-const APPLICATION_DATA: u8 = 23;
-const CLIENT_HELLO: u8 = 1;
+pub(super) const ALERT: u8 = 21;
+pub(super) const HANDSHAKE: u8 = 22;
+pub(super) const APPLICATION_DATA: u8 = 23;
+pub(super) const CLIENT_HELLO: u8 = 1;
 const SERVER_HELLO: u8 = 2;
 const HELLO_VERIFY_REQUEST: u8 = 3;
 const CLIENT_KEY_EXCHANGE: u8 = 16;
 /// Old clients ignore a HelloVerifyRequest with version DTLS 1.0, although the RFC recommends that version.
 const DTLS_1_2: [u8; 2] = [0xfe, 0xfd];
+const SESSION_EPOCH: [u8; 2] = [0, 1];
 /// The version and the random number of a ClientHello.
 const RANDOM_END: usize = 34;
 /// The extension with which a client requests short records (RFC 6066 4).
@@ -42,6 +43,14 @@ pub(super) fn records(mut datagram: &[u8]) -> impl Iterator<Item = Record<'_>> {
     })
 }
 
+/// Returns the header of an encrypted record, unless its sequence number or its length is too large.
+pub(super) fn session_header(content_type: u8, sequence: u64, length: usize) -> Option<[u8; RECORD_HEADER]> {
+    let sequence = sequence.to_be_bytes();
+    let sequence = sequence.strip_prefix(&[0, 0])?;
+    let length = u16::try_from(length).ok()?.to_be_bytes();
+    [&[content_type][..], &DTLS_1_2, &SESSION_EPOCH, sequence, &length].concat().try_into().ok()
+}
+
 /// Adds an offset to the sequence numbers of the unencrypted records in a datagram. Nothing authenticates these numbers.
 pub(super) fn renumber(datagram: &[u8], offset: u64) -> Vec<u8> {
     let mut renumbered = Vec::with_capacity(datagram.len());
@@ -65,9 +74,13 @@ impl<'a> Record<'a> {
         RECORD_HEADER + self.body.len()
     }
 
-    /// Returns the length of the body, if the record has the version and the epoch of an established session.
-    pub(super) fn ciphertext_length(self) -> Option<usize> {
-        (self.header[1..3] == DTLS_1_2 && self.header[3..5] == [0, 1]).then_some(self.body.len())
+    /// Returns the body, if the record has the version and the epoch of an established session.
+    pub(super) fn ciphertext(self) -> Option<&'a [u8]> {
+        (self.header[1..3] == DTLS_1_2 && self.header[3..5] == SESSION_EPOCH).then_some(self.body)
+    }
+
+    pub(super) fn content_type(self) -> u8 {
+        self.header[0]
     }
 
     pub(super) fn is_application_data(self) -> bool {

@@ -4,7 +4,7 @@ use super::login::CertificateLogin;
 use crate::protocol::{Link, link::Route};
 
 impl Link {
-    /// Returns true if the link's DTLS session was established by an abbreviated handshake.
+    /// Returns true if the link's DTLS session was established by an abbreviated handshake, or continues a stored one.
     pub fn is_resumed(&self) -> bool {
         matches!(&self.route, Route::Dtls(session) if session.is_resumed)
     }
@@ -24,8 +24,20 @@ impl Link {
         Some(self.certificate()?.chain.first()?.to_vec())
     }
 
+    /// Returns true if another edge can continue the link's DTLS session.
+    pub(in crate::protocol) fn is_stored(&self) -> bool {
+        matches!(&self.route, Route::Dtls(session) if session.is_stored())
+    }
+
+    /// Makes the link's DTLS session end with this edge, because no other can send the notifications of an observer.
+    pub(crate) fn add_observer(&self) {
+        if let Route::Dtls(session) = &self.route {
+            session.add_observer();
+        }
+    }
+
     fn certificate(&self) -> Option<&CertificateLogin> {
         let Route::Dtls(session) = &self.route else { return None };
-        session.certificate.as_ref()
+        session.certificate.as_deref()
     }
 }

@@ -1,4 +1,4 @@
-//! Decides whether the credential of a peer is valid now: after a handshake, before a resumption, and when the
+//! Decides whether the credential of a peer is valid now: after a handshake, before a resumption or a takeover, and when the
 //! certificate files change.
 
 use super::{DtlsListener, SWEEP_EVERY};
@@ -92,17 +92,28 @@ impl DtlsListener {
         earlier: &Login,
         address: SocketAddr,
     ) -> Result<Login, LoginError> {
-        let current = match &earlier.certificate {
-            Some(certificate) => Some(self.certificate_login(&certificate.chain, address).await?),
+        let chain = earlier.certificate.as_ref().map(|certificate| &certificate.chain);
+        self.current_login(chain, &earlier.owner.identity, address, |owner| owner.is_same(&earlier.owner))
+            .await
+    }
+
+    /// Looks up a certificate or else a PSK identity, whose owner must be the expected one.
+    pub(super) async fn current_login(
+        &self,
+        chain: Option<&Chain>,
+        identity: &[u8],
+        address: SocketAddr,
+        is_expected: impl Fn(&PskOwner) -> bool,
+    ) -> Result<Login, LoginError> {
+        let current = match chain {
+            Some(chain) => Some(self.certificate_login(chain, address).await?),
             None => {
-                let owner = self.keys.find(&earlier.owner.identity, address).await;
+                let owner = self.keys.find(identity, address).await;
                 owner.map_err(LoginError::Unavailable)?.map(|owner| Login { owner, certificate: None })
             }
         };
         current
-            .filter(|Login { owner, .. }| {
-                owner.is_same(&earlier.owner) && !owner.has_expired(clock::now_ms())
-            })
+            .filter(|Login { owner, .. }| is_expected(owner) && !owner.has_expired(clock::now_ms()))
             .ok_or_else(|| {
                 LoginError::Rejected("the credential has expired, or was revoked or changed".to_owned())
             })

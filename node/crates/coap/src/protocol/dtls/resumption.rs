@@ -2,7 +2,7 @@
 //!
 //! Revocations do not touch the cache: every resumption looks up its credential again.
 
-use super::{login::Login, session::Datagrams};
+use super::{datagrams::Datagrams, login::Login};
 use lru::LruCache;
 use openssl::ssl::SslStream;
 use parking_lot::Mutex;

@@ -1,5 +1,5 @@
 //! Finds the session of a record from an unknown address by trial decryption: first among the sessions of the same IP
-//! address, and then among all others.
+//! address, and then among all others. In between, a `lookup` tries the sessions in the cluster.
 //!
 //! A record without a connection ID does not name its session, and junk cannot be recognized without trying every
 //! candidate. The receive loop therefore only queues the record. Each scope has its own queue, the queues take turns,
@@ -8,6 +8,7 @@
 use super::{
     DtlsListener,
     hello::Record,
+    lookup::Extent,
     table::{Rank, Scope},
 };
 use crate::protocol::{DatagramPath, Server};
@@ -26,11 +27,11 @@ use tokio::{
 /// Maximum size of a datagram whose session is searched.
 const DATAGRAM_BYTES_MAX: usize = 2_048;
 /// Maximum number of sessions that are tried for one record in each of its two scopes.
-const CANDIDATES_MAX: usize = 20_000;
+pub(super) const CANDIDATES_MAX: usize = 20_000;
 const CANDIDATES_PER_TURN: usize = 32;
 /// Maximum number of waiting records: in total, and in one scope.
-const WAITING_MAX: usize = 8_192;
-const SCOPE_WAITING_MAX: usize = 1_024;
+pub(super) const WAITING_MAX: usize = 8_192;
+pub(super) const SCOPE_WAITING_MAX: usize = 1_024;
 /// A record that has waited this long is dropped, because its sender has retransmitted it by then.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
 /// After working for `WORK`, the search pauses for `PAUSE`.
@@ -59,12 +60,12 @@ struct Queue {
     started: VecDeque<Search>,
 }
 
-struct Search {
+pub(super) struct Search {
     /// The first record of the datagram, which alone is tried, and the other records.
-    first: Bytes,
-    rest: Bytes,
-    sequence: u64,
-    path: DatagramPath,
+    pub(super) first: Bytes,
+    pub(super) rest: Bytes,
+    pub(super) sequence: u64,
+    pub(super) path: DatagramPath,
     deadline: Instant,
     scope: Scope,
     position: Rank,
@@ -116,7 +117,7 @@ impl DtlsListener {
         datagram: &Bytes,
         path: DatagramPath,
     ) {
-        if first.ciphertext_length().is_none() {
+        if first.ciphertext().is_none() {
             server.counters.malformed.inc();
             return;
         }
@@ -129,7 +130,7 @@ impl DtlsListener {
         // Forged addresses have no sessions, and must not get a queue each.
         let scope = Some(path.peer.ip())
             .filter(|ip| self.sessions.lock().candidates(Some(*ip), position, sequence).next().is_some());
-        self.enqueue(Search {
+        let search = Search {
             first: datagram.slice(..first.size()),
             rest: datagram.slice(first.size()..),
             sequence,
@@ -138,12 +139,39 @@ impl DtlsListener {
             scope,
             position,
             tried: 0,
-        });
-        self.searches.added.notify_one();
+        };
+        match (scope, self.store()) {
+            (None, Some(_)) => self.start_lookup(Extent::Port, search),
+            _ => self.enqueue(search),
+        }
+    }
+
+    /// Continues with a record whose session a lookup has not found.
+    pub(super) fn continue_search(&self, search: Search, after: Extent) {
+        match (after, search.scope) {
+            (Extent::Port, Some(_)) if search.tried == CANDIDATES_PER_TURN => self.enqueue(search),
+            (Extent::Port, _) => self.start_lookup(Extent::Address, search),
+            (Extent::Address, _) => {
+                self.search_everywhere(Search { deadline: Instant::now() + SEARCH_TIMEOUT, ..search })
+            }
+        }
+    }
+
+    fn search_everywhere(&self, search: Search) {
+        self.enqueue(Search { scope: None, position: Rank::before(search.sequence), tried: 0, ..search });
+    }
+
+    /// Delivers a waiting record if its session is at its address by now.
+    pub(super) fn deliver_waiting(self: &Arc<Self>, server: &Arc<Server>, search: &Search) -> bool {
+        let is_delivered = self.deliver_by_address(server, &search.first, search.path);
+        if is_delivered {
+            self.deliver_by_address(server, &search.rest, search.path);
+        }
+        is_delivered
     }
 
     /// Runs the searches until the future is dropped.
-    pub(super) async fn run_searches(&self, server: &Arc<Server>) {
+    pub(super) async fn run_searches(self: &Arc<Self>, server: &Arc<Server>) {
         let mut worked = Duration::ZERO;
         loop {
             let search = self.searches.queues.lock().pop();
@@ -166,13 +194,13 @@ impl DtlsListener {
         }
     }
 
-    fn take_turn(&self, server: &Arc<Server>, mut search: Search) {
+    fn take_turn(self: &Arc<Self>, server: &Arc<Server>, mut search: Search) {
         let Search { path, scope, sequence, .. } = search;
         // An earlier record may have moved the session in the meantime.
-        if self.deliver_by_address(server, &search.first, path) {
-            self.deliver_by_address(server, &search.rest, path);
+        if self.deliver_waiting(server, &search) {
             return;
         }
+        let is_first_turn = search.tried == 0;
         let candidates: Vec<_> = self
             .sessions
             .lock()
@@ -189,10 +217,15 @@ impl DtlsListener {
                 return;
             }
         }
-        if candidates.len() == CANDIDATES_PER_TURN && search.tried < CANDIDATES_MAX {
+        let has_lookups = scope.is_some() && self.store().is_some();
+        if has_lookups && is_first_turn {
+            self.start_lookup(Extent::Port, search);
+        } else if candidates.len() == CANDIDATES_PER_TURN && search.tried < CANDIDATES_MAX {
             self.enqueue(search);
+        } else if has_lookups {
+            self.start_lookup(Extent::Address, search);
         } else if scope.is_some() {
-            self.enqueue(Search { scope: None, position: Rank::before(sequence), tried: 0, ..search });
+            self.search_everywhere(search);
         } else {
             self.options.counters.unmatched.inc();
         }
@@ -202,6 +235,7 @@ impl DtlsListener {
         if !self.searches.queues.lock().push(search) {
             self.options.counters.dropped.inc();
         }
+        self.searches.added.notify_one();
     }
 }
 

@@ -1,8 +1,13 @@
-//! A DTLS session whose handshake is complete.
+//! A DTLS session whose handshake is complete. `storage` has its part in the cluster.
+
+mod storage;
+
+pub(super) use storage::{HeldRecord, Retirement};
 
 use super::{
-    context::{MESSAGE_BYTES_MAX, MTU},
-    hello::{records, renumber},
+    channel::{Channel, Content},
+    hello::records,
+    lease::Lease,
     login::{CertificateLogin, Login},
     probation::Probation,
 };
@@ -10,120 +15,107 @@ use crate::protocol::{DatagramPath, DatagramSocket, LinkError, psk_owner::PskOwn
 use banyan_metrics::Gauge;
 use banyan_program::clock;
 use bytes::Bytes;
-use openssl::ssl::{ErrorCode, SslStream};
 use parking_lot::Mutex;
-use std::{
-    io::{self, Read, Write},
-    net::SocketAddr,
-    ops::RangeInclusive,
-    time::Duration,
-};
-use tokio::time::Instant;
+use std::{collections::VecDeque, mem, net::SocketAddr, sync::Arc, time::Duration};
+use tokio::{sync::Semaphore, time::Instant};
 
-/// Maximum length of a record's plaintext.
-const RECORD_BYTES_MAX: usize = 16 << 10;
-/// The most that OpenSSL lets encryption add to the content: the padding and the MAC.
-const OVERHEAD_MAX: usize = 256 + 64;
 /// How long a network may delay a ClientHello. A later one with the same random value is from a device that repeats the
 /// value after a restart.
 const DELAY_MAX: Duration = Duration::from_secs(30);
-
-/// The network as OpenSSL sees it: one datagram that has arrived, and those to be sent.
-#[derive(Default)]
-pub(super) struct Datagrams {
-    pub(super) input: Option<Bytes>,
-    pub(super) output: Vec<Vec<u8>>,
-    /// Added to the sequence numbers of the unencrypted records in the output.
-    pub(super) sequence_offset: u64,
-    /// The limit for the content of records, if the handshake has negotiated one.
-    pub(super) fragment_bytes_max: Option<usize>,
-}
-
-impl Read for Datagrams {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let datagram = self.input.take().filter(|datagram| datagram.len() <= buffer.len());
-        let datagram = datagram.ok_or(io::ErrorKind::WouldBlock)?;
-        buffer[..datagram.len()].copy_from_slice(&datagram);
-        Ok(datagram.len())
-    }
-}
-
-impl Write for Datagrams {
-    fn write(&mut self, datagram: &[u8]) -> io::Result<usize> {
-        let granted = records(datagram).find_map(|record| record.fragment_bytes_max());
-        self.fragment_bytes_max = self.fragment_bytes_max.or(granted);
-        let renumbered = renumber(datagram, self.sequence_offset);
-        match self.output.last_mut() {
-            // OpenSSL retransmits each message of a flight in its own datagram, which multiplies the risk of loss.
-            Some(last) if last.len() + renumbered.len() <= usize::from(MTU) => last.extend(renumbered),
-            _ => self.output.push(renumbered),
-        }
-        Ok(datagram.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
+/// Idle timeout of a session that is not stored.
+const IDLE_TIMEOUT_MS: i64 = 2 * 86_400_000;
 
 /// A session with an authenticated peer.
 pub(in crate::protocol) struct DtlsSession {
+    /// The same at every edge.
     pub(in crate::protocol) number: u64,
     pub(in crate::protocol) owner: PskOwner,
-    pub(super) certificate: Option<CertificateLogin>,
+    pub(super) certificate: Option<Box<CertificateLogin>>,
+    /// True after an abbreviated handshake or a takeover.
     pub(super) is_resumed: bool,
-    /// The random value of the ClientHello.
-    client_random: [u8; 32],
-    established: Instant,
+    /// The random value of the ClientHello, and the end of its handshake.
+    hello: Option<([u8; 32], Instant)>,
     socket: DatagramSocket,
-    /// The lengths of the encrypted records that OpenSSL gets to see.
-    lengths: RangeInclusive<usize>,
     /// Counts the sessions that are open.
     gauge: Gauge,
     state: Mutex<State>,
 }
 
+/// What a handshake or a takeover gives a session.
+pub(super) struct Origin {
+    pub(super) number: u64,
+    pub(super) login: Login,
+    pub(super) channel: Channel,
+    pub(super) lease: Lease,
+    pub(super) sequence: u64,
+    pub(super) is_resumed: bool,
+    pub(super) client_random: Option<[u8; 32]>,
+}
+
 struct State {
     /// `None` once the session is closed.
-    stream: Option<SslStream<Datagrams>>,
+    channel: Option<Channel>,
+    lease: Lease,
     path: DatagramPath,
     /// True while the peer's last address belongs to another session.
     is_displaced: bool,
     /// Set while the peer's IP address is not verified.
     probation: Option<Box<Probation>>,
-    /// The highest sequence number of a successfully decrypted record.
+    /// The highest sequence number of a message.
     sequence: u64,
-    last_heard: Instant,
+    heard_ms: i64,
+    /// The messages that wait for the lease, in the order of their arrival.
+    held: VecDeque<HeldRecord>,
+    is_renewing: bool,
+    is_pinging: bool,
+    /// The number of lookups of the credential that are overdue. Until they have finished, no message is accepted or sent.
+    suspensions: u32,
+    /// True if the peer has an observation, which only this edge can serve.
+    has_observer: bool,
+}
+
+/// The records of a datagram that belong to a session.
+#[derive(Default)]
+pub(super) struct Received {
+    /// The messages that may take effect now.
+    pub(super) messages: Vec<Bytes>,
+    /// The number of messages that an earlier holder of the session may have accepted.
+    pub(super) skipped: u64,
+    /// The number of messages for which there is no room until the lease is renewed, or whose session is suspended.
+    pub(super) dropped: u64,
 }
 
 impl DtlsSession {
     pub(super) fn new(
-        stream: SslStream<Datagrams>,
-        login: Login,
+        origin: Origin,
         socket: DatagramSocket,
         path: DatagramPath,
         gauge: Gauge,
     ) -> DtlsSession {
+        let Origin { number, login, mut channel, lease, sequence, is_resumed, client_random } = origin;
         gauge.inc();
-        let mut client_random = [0; 32];
-        stream.ssl().client_random(&mut client_random);
+        channel.limit_sending(lease.send_limit());
         DtlsSession {
-            number: rand::random(),
+            number,
             owner: login.owner,
-            certificate: login.certificate,
-            is_resumed: stream.ssl().session_reused(),
-            client_random,
-            established: Instant::now(),
+            certificate: login.certificate.map(Box::new),
+            is_resumed,
+            hello: client_random.map(|random| (random, Instant::now())),
             socket,
-            lengths: record_lengths(&stream),
             gauge,
             state: Mutex::new(State {
-                stream: Some(stream),
+                channel: Some(channel),
+                lease,
                 path,
                 is_displaced: false,
                 probation: None,
-                sequence: 0,
-                last_heard: Instant::now(),
+                sequence,
+                heard_ms: clock::now_ms(),
+                held: VecDeque::new(),
+                is_renewing: false,
+                is_pinging: false,
+                suspensions: 0,
+                has_observer: false,
             }),
         }
     }
@@ -134,11 +126,7 @@ impl DtlsSession {
 
     /// Returns true if a ClientHello is a delayed copy of the one that started this session.
     pub(super) fn is_result_of(&self, client_random: &[u8]) -> bool {
-        self.client_random == client_random && self.established.elapsed() < DELAY_MAX
-    }
-
-    pub(super) fn last_heard(&self) -> Instant {
-        self.state.lock().last_heard
+        self.hello.is_some_and(|(random, end)| random == client_random && end.elapsed() < DELAY_MAX)
     }
 
     pub(super) fn sequence(&self) -> u64 {
@@ -146,7 +134,7 @@ impl DtlsSession {
     }
 
     pub(in crate::protocol) fn is_closed(&self) -> bool {
-        self.state.lock().stream.is_none()
+        self.state.lock().channel.is_none()
     }
 
     /// Returns true if the key has expired, or if the certificate no longer authenticates the owner.
@@ -155,22 +143,39 @@ impl DtlsSession {
             || self.certificate.as_ref().is_some_and(|login| login.watch.has_ended())
     }
 
+    /// Returns true if the session is closed, has lapsed, or has been idle for too long.
+    pub(super) fn has_ended(&self, now_ms: i64) -> bool {
+        let state = self.state.lock();
+        let end_ms = state.lease.expires_ms().unwrap_or_default().max(state.heard_ms + IDLE_TIMEOUT_MS);
+        state.channel.is_none() || end_ms <= now_ms || self.has_lapsed(now_ms)
+    }
+
     /// Closes the session and notifies the peer, so that it starts a new handshake.
     pub(in crate::protocol) fn close(&self) {
         let mut state = self.state.lock();
-        let Some(stream) = &mut state.stream else { return };
-        self.gauge.dec();
-        if stream.shutdown().is_ok() {
-            state.flush(&self.socket);
-        }
-        state.stream = None;
+        state.channel.iter_mut().for_each(Channel::shut_down);
+        state.flush(&self.socket);
+        self.drop_keys(&mut state);
     }
 
-    /// Closes the session without notifying the peer, which has a new session.
+    /// Closes the session without notifying the peer, which has a new session or uses this one at another edge.
     pub(super) fn discard(&self) {
-        if self.state.lock().stream.take().is_some() {
+        self.drop_keys(&mut self.state.lock());
+    }
+
+    fn drop_keys(&self, state: &mut State) {
+        state.held = VecDeque::new();
+        if state.channel.take().is_some() {
             self.gauge.dec();
         }
+    }
+
+    pub(super) fn suspend(&self) {
+        self.state.lock().suspensions += 1;
+    }
+
+    pub(super) fn resume(&self) {
+        self.state.lock().suspensions -= 1;
     }
 
     /// Drops all output until the peer sends another record, because a NAT has given its port to another device.
@@ -191,30 +196,42 @@ impl DtlsSession {
         if self.has_lapsed(clock::now_ms()) {
             self.close();
         }
-        self.state.lock().send(message, &self.socket)
+        let mut state = self.state.lock();
+        if state.suspensions > 0 && state.channel.is_some() {
+            return Ok(());
+        }
+        state.send(message, &self.socket)
     }
 
-    /// Decrypts a datagram and returns its messages, or none if it belongs to another session. The source of the newest
-    /// record becomes the peer's address.
-    pub(super) fn open(&self, datagram: &Bytes, source: DatagramPath) -> Vec<Bytes> {
+    /// Decrypts a datagram, unless it belongs to another session. The source of the newest record becomes the peer's address.
+    /// Messages that must wait for the lease take their bytes from `budget`.
+    pub(super) fn open(
+        &self,
+        datagram: &Bytes,
+        source: DatagramPath,
+        budget: &Arc<Semaphore>,
+    ) -> Option<Received> {
         let mut state = self.state.lock();
-        let mut buffer = vec![0; datagram.len().min(RECORD_BYTES_MAX)];
-        let mut messages = Vec::new();
+        let mut received = None;
         let mut rest = datagram.clone();
         let result = records(datagram).try_for_each(|record| {
             let bytes = rest.split_to(record.size());
-            let is_plausible =
-                record.ciphertext_length().is_some_and(|length| self.lengths.contains(&length));
-            let Some(stream) = state.stream.as_mut().filter(|_| is_plausible) else { return Ok(()) };
-            stream.get_mut().input = Some(bytes);
-            let message = match stream.ssl_read(&mut buffer) {
-                Ok(length) => &buffer[..length],
-                Err(error) if error.code() == ErrorCode::WANT_READ => return Ok(()),
-                Err(error) => return Err(error.to_string()),
-            };
-            messages.push(Bytes::copy_from_slice(message));
-            state.follow(record.sequence(), source);
-            state.verify_address(message, record.size(), &self.socket)
+            let content =
+                state.channel.as_mut().map_or(Content::Foreign, |channel| channel.read(record, &bytes));
+            if matches!(content, Content::Foreign) {
+                return Ok(());
+            }
+            let received = received.get_or_insert_default();
+            match content {
+                Content::Message(message) => {
+                    state.follow(record.sequence(), source);
+                    state.verify_address(&message, record.size(), &self.socket)?;
+                    state.admit((record.sequence(), message), (&bytes, source), budget, received);
+                    Ok(())
+                }
+                Content::End(why) => Err(why),
+                Content::Foreign | Content::Ignored => Ok(()),
+            }
         });
         // Retransmits the final flight of the handshake if the peer has not received it.
         state.flush(&self.socket);
@@ -223,14 +240,15 @@ impl DtlsSession {
             tracing::debug!(source = %source.peer, why, "DTLS session closed");
             self.close();
         }
-        messages
+        received
     }
 }
 
 impl State {
     /// Accounts for an authentic record. A delayed record must not restore an old address (RFC 9146 6).
     fn follow(&mut self, sequence: u64, source: DatagramPath) {
-        self.last_heard = Instant::now();
+        self.heard_ms = clock::now_ms();
+        self.lease.is_superseded = false;
         if sequence > self.sequence {
             if source.peer.ip() != self.path.peer.ip() {
                 self.probation = Some(Box::new(Probation::new()));
@@ -256,22 +274,18 @@ impl State {
     }
 
     fn send(&mut self, message: &[u8], socket: &DatagramSocket) -> Result<(), LinkError> {
-        self.flush(socket);
-        let stream = self.stream.as_mut().ok_or(LinkError::Closed)?;
-        let limit = stream.get_ref().fragment_bytes_max.unwrap_or(usize::MAX).min(MESSAGE_BYTES_MAX.into());
-        if message.len() > limit {
-            tracing::debug!(peer = %self.path.peer, bytes = message.len(), limit, "a message exceeds the DTLS record size");
-            return Err(LinkError::Closed);
-        }
-        stream.ssl_write(message).map_err(|_| LinkError::Closed)?;
+        self.channel.as_mut().ok_or(LinkError::Closed)?.write(message).map_err(|why| {
+            tracing::debug!(peer = %self.path.peer, why, "failed to send a DTLS record");
+            LinkError::Closed
+        })?;
         self.flush(socket);
         Ok(())
     }
 
-    /// Sends the datagrams that OpenSSL has written.
+    /// Sends the channel's output.
     fn flush(&mut self, socket: &DatagramSocket) {
-        let Some(stream) = &mut self.stream else { return };
-        for datagram in std::mem::take(&mut stream.get_mut().output) {
+        let Some(channel) = &mut self.channel else { return };
+        for datagram in mem::take(&mut channel.output) {
             if !self.is_displaced
                 && self.probation.as_mut().is_none_or(|probation| probation.spend(datagram.len()))
             {
@@ -279,19 +293,4 @@ impl State {
             }
         }
     }
-}
-
-/// Returns the lengths that an encrypted record of a session can have.
-///
-/// An invalid record must be dropped (RFC 6347 4.1.2.7), but OpenSSL 3.0 ends the session if a record is shorter than the nonce
-/// and the tag. If a record is too long or has another version, it drops only the header and reads the body as further records,
-/// which may be too short in turn.
-fn record_lengths(stream: &SslStream<Datagrams>) -> RangeInclusive<usize> {
-    let shortest = match stream.ssl().current_cipher().map(|suite| suite.name()) {
-        Some("PSK-AES128-CCM8" | "ECDHE-ECDSA-AES128-CCM8") => 8 + 8,
-        // The IV, the MAC and one block of padding.
-        Some("PSK-AES128-CBC-SHA256" | "ECDHE-ECDSA-AES128-SHA256") => 16 + 32 + 16,
-        _ => 8 + 16,
-    };
-    shortest..=stream.get_ref().fragment_bytes_max.unwrap_or(RECORD_BYTES_MAX) + OVERHEAD_MAX
 }

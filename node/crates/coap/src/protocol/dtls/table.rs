@@ -5,19 +5,17 @@ use lru::LruCache;
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, HashMap},
+    hash::BuildHasher,
     net::{IpAddr, SocketAddr},
     ops::Bound,
     sync::Arc,
-    time::Duration,
 };
 
-/// Idle timeout of a session.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(2 * 24 * 3_600);
 /// When the listener is full, an identity that holds more than `1 / IDENTITY_SHARE` of the sessions loses its own
 /// sessions first.
 const IDENTITY_SHARE: usize = 4;
 /// How far the sequence number of a record from a new address may be ahead of the last one of its session.
-const LEAD_MAX: u64 = 64;
+pub(super) const LEAD_MAX: u64 = 64;
 
 /// The sessions of one IP address, or with `None` all sessions.
 pub(super) type Scope = Option<IpAddr>;
@@ -44,9 +42,16 @@ pub(super) struct SessionTable {
     by_address: HashMap<SocketAddr, Arc<DtlsSession>>,
     /// Each session is in both of its scopes.
     by_rank: BTreeMap<(Scope, Rank), Arc<DtlsSession>>,
-    /// The number of sessions of each identity.
-    counts: HashMap<Vec<u8>, usize>,
+    /// Keyed by the hash of the identity.
+    identities: HashMap<u64, Identity>,
     next_stamp: u64,
+}
+
+/// The sessions of one identity.
+struct Identity {
+    count: usize,
+    /// The number of the one that was added last.
+    newest: u64,
 }
 
 /// A session with its keys in the indexes.
@@ -63,7 +68,7 @@ impl SessionTable {
             by_number: LruCache::unbounded(),
             by_address: HashMap::new(),
             by_rank: BTreeMap::new(),
-            counts: HashMap::new(),
+            identities: HashMap::new(),
             next_stamp: 0,
         }
     }
@@ -88,19 +93,42 @@ impl SessionTable {
         range.map(|((_, rank), session)| (*rank, Arc::clone(session)))
     }
 
-    /// Adds a session. It replaces the session that it has resumed, and a session of the same identity at its address.
-    pub(super) fn insert(&mut self, session: Arc<DtlsSession>, predecessor: Option<u64>) {
-        let older = self.at(session.address()).filter(|older| older.owner.identity == session.owner.identity);
-        for number in older.map(|older| older.number).into_iter().chain(predecessor) {
-            self.remove(number).into_iter().for_each(|older| older.discard());
-        }
-        *self.counts.entry(session.owner.identity.clone()).or_default() += 1;
+    pub(super) fn get(&self, number: u64) -> Option<&Arc<DtlsSession>> {
+        self.by_number.peek(&number).map(|entry| &entry.session)
+    }
+
+    /// Removes and returns the sessions that a handshake replaces: the one that it has resumed, and one of the same identity at its
+    /// address. The previous session of the identity may have been abandoned, too.
+    pub(super) fn replace(
+        &mut self,
+        identity: &[u8],
+        address: SocketAddr,
+        predecessor: Option<u64>,
+    ) -> Vec<Arc<DtlsSession>> {
+        let previous = self.identities.get(&self.hash(identity)).and_then(|known| self.get(known.newest));
+        previous.inspect(|previous| previous.supersede());
+        let older =
+            self.at(address).filter(|older| older.owner.identity == identity).map(|older| older.number);
+        older.into_iter().chain(predecessor).filter_map(|number| self.remove(number)).collect()
+    }
+
+    /// Adds a session, and returns the one that has made room for it.
+    pub(super) fn insert(&mut self, session: Arc<DtlsSession>) -> Option<Arc<DtlsSession>> {
+        let identity = self
+            .identities
+            .entry(self.hash(&session.owner.identity))
+            .or_insert(Identity { count: 0, newest: 0 });
+        *identity = Identity { count: identity.count + 1, newest: session.number };
         self.index(session);
-        while self.by_number.len() > self.capacity
-            && let Some(number) = self.next_to_evict()
-        {
-            self.remove(number).into_iter().for_each(|session| session.close());
+        if self.by_number.len() <= self.capacity {
+            return None;
         }
+        self.remove(self.next_to_evict()?)
+    }
+
+    /// Removes and returns all sessions, the most recently active one first.
+    pub(super) fn take_all(&mut self) -> Vec<Arc<DtlsSession>> {
+        std::mem::replace(self, SessionTable::new(self.capacity)).iter().cloned().collect()
     }
 
     /// Updates the indexes after a session has received a record.
@@ -110,32 +138,31 @@ impl SessionTable {
         }
     }
 
-    /// Removes the sessions that are closed or idle, or whose credentials have lapsed.
-    pub(super) fn sweep(&mut self, now_ms: i64) {
-        let idle = self.iter().rev().take_while(|session| session.last_heard().elapsed() > IDLE_TIMEOUT);
-        let ended = self.iter().filter(|session| session.is_closed() || session.has_lapsed(now_ms));
-        let numbers: Vec<u64> = idle.chain(ended).map(|session| session.number).collect();
-        numbers.into_iter().filter_map(|number| self.remove(number)).for_each(|session| session.close());
+    pub(super) fn remove(&mut self, number: u64) -> Option<Arc<DtlsSession>> {
+        let session = self.unindex(number)?;
+        let hash = self.hash(&session.owner.identity);
+        match self.identities.get_mut(&hash) {
+            Some(identity) if identity.count > 1 => identity.count -= 1,
+            _ => _ = self.identities.remove(&hash),
+        }
+        Some(session)
     }
 
     fn next_to_evict(&self) -> Option<u64> {
         let share = self.capacity.div_ceil(IDENTITY_SHARE);
+        let exceeds_share =
+            |session: &&Arc<DtlsSession>| self.identities[&self.hash(&session.owner.identity)].count > share;
         // Usually most identities have one session, and nothing has to be searched.
-        if self.counts.len() + share <= self.by_number.len()
-            && let Some(session) = self.iter().rfind(|session| self.counts[&session.owner.identity] > share)
+        if self.identities.len() + share <= self.by_number.len()
+            && let Some(session) = self.iter().rfind(exceeds_share)
         {
             return Some(session.number);
         }
         self.by_number.peek_lru().map(|(number, _)| *number)
     }
 
-    fn remove(&mut self, number: u64) -> Option<Arc<DtlsSession>> {
-        let session = self.unindex(number)?;
-        match self.counts.get_mut(&session.owner.identity) {
-            Some(count) if *count > 1 => *count -= 1,
-            _ => _ = self.counts.remove(&session.owner.identity),
-        }
-        Some(session)
+    fn hash(&self, identity: &[u8]) -> u64 {
+        self.identities.hasher().hash_one(identity)
     }
 
     fn index(&mut self, session: Arc<DtlsSession>) {

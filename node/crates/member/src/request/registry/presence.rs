@@ -138,7 +138,11 @@ impl Presence {
             Some(seen) => {
                 (!record.is_blocked && seen.online_until_ms > now_ms, seen.contact_ms.max(record.contact_ms))
             }
-            None => (false, record.contact_ms),
+            // No edge reports a sleeping LwM2M device after its own has restarted.
+            None => {
+                let online_until_ms = record.contact_ms.saturating_add_unsigned(record.online_ms);
+                (!record.is_blocked && record.online_ms > 0 && online_until_ms > now_ms, record.contact_ms)
+            }
         }
     }
 
@@ -212,6 +216,15 @@ mod tests {
         presence.report(&report(2, 0, &[("a", true, 0)]), now, 20);
         presence.report(&report(1, epoch, &[("a", false, 0)]), now, 30);
         assert_eq!((of(&presence, "a", 40), presence.connected()), ((true, 40), 1));
+    }
+
+    #[test]
+    fn a_device_that_no_edge_reports_is_online_for_its_stored_time() {
+        let presence = Presence::new(Instant::now());
+        let record = |online_ms| v1::DeviceRecord { contact_ms: 100, online_ms, ..Default::default() };
+        let states = [(50, 149), (50, 150), (0, 99)]
+            .map(|(online_ms, now_ms)| presence.of(&record(online_ms), now_ms).0);
+        assert_eq!(states, [true, false, false]);
     }
 
     #[test]

@@ -134,6 +134,7 @@ impl RequestRouter {
             Query::Secrets(name) => {
                 self.secrets_of(shard, (&name, false), deadline).await?.map(Response::Secrets)
             }
+            Query::Dtls(query) => Some(Response::Dtls(self.open_sessions(shard, &query, deadline).await?)),
             Query::Search(search) => {
                 reads.searches.inc();
                 Some(Response::Devices(self.search_devices(shard, slot, search).await?))
@@ -173,6 +174,7 @@ impl RequestRouter {
             next,
             factory,
             enrollment,
+            bootstrap,
             sends_next,
             is_blocked,
             version,
@@ -182,13 +184,13 @@ impl RequestRouter {
         else {
             return Ok(None);
         };
-        let mut opened = [None, None, None, None];
-        for (sealed, opened) in [current, next, factory, enrollment].into_iter().zip(&mut opened) {
+        let mut opened = [None, None, None, None, None];
+        for (sealed, opened) in [current, next, factory, enrollment, bootstrap].into_iter().zip(&mut opened) {
             if let Some(sealed) = sealed.filter(|_| !is_blocked) {
                 *opened = Some(self.device_secrets(deadline).await?.open(&name, sealed)?);
             }
         }
-        let [current, next, factory, enrollment] = opened;
+        let [current, next, factory, enrollment, bootstrap] = opened;
         let account = v1::DeviceAccount {
             deleted_ms,
             name,
@@ -200,6 +202,7 @@ impl RequestRouter {
             next,
             factory,
             enrollment,
+            bootstrap,
             sends_next,
         };
         Ok(Some(Response::Account(Box::new(account))))
@@ -289,11 +292,12 @@ impl RequestRouter {
         report.contacts.retain(|contact| (slots.first..=slots.last).contains(&device::slot(&contact.name)));
         let now_ms = clock::now().0;
         let contacts = report.contacts.iter().map(|contact| {
-            (
-                contact.name.clone(),
-                Protocol::stored(&contact.protocol),
-                now_ms.saturating_sub_unsigned(contact.ago_ms),
-            )
+            let stored = v1::DeviceContact {
+                protocol: contact.protocol.clone(),
+                at_ms: now_ms.saturating_sub_unsigned(contact.ago_ms),
+                online_ms: Some(contact.online_ms),
+            };
+            (contact.name.clone(), stored)
         });
         // First, because the edge repeats a report that fails, and a new epoch in the response must not be lost.
         self.store_contacts(shard, contacts.collect(), deadline).await?;

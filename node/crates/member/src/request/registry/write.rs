@@ -101,6 +101,9 @@ impl RequestRouter {
                     operation.kind = Some(Operation::Decided(rejection(why)));
                 }
             }
+            if let Some(Operation::Dtls(change)) = &mut operation.kind {
+                self.seal_session(shard, change, deadline).await?;
+            }
             self.seal_values(shard, operation, deadline).await?;
         }
         let recorded = shard.recorded(id)?;
@@ -199,9 +202,14 @@ impl RequestRouter {
                     if put.enrollment.is_some() {
                         put.secret = Some(secrets::plain(secrets::generate().map_err(Failure::Rejected)?));
                     }
-                    [put.secret.as_mut(), put.enrollment.as_mut()]
+                    let mut new = vec![&mut put.secret, &mut put.enrollment];
+                    if let Some(v1::BootstrapKey { key, generated }) = &mut put.bootstrap {
+                        *generated = Some(secrets::plain(secrets::generate().map_err(Failure::Rejected)?));
+                        new.extend([key, generated]);
+                    }
+                    new
                 }
-                Some(Operation::Rotate(rotate)) => [rotate.secret.as_mut(), None],
+                Some(Operation::Rotate(rotate)) => vec![&mut rotate.secret],
                 _ => continue,
             };
             for secret in new {
@@ -239,15 +247,19 @@ impl RequestRouter {
         self.apply_own(shard, done).await
     }
 
-    /// Stores the contact times that are the first of their devices, or much newer than the stored ones.
+    /// Stores the contact times that are the first of their devices or much newer than the stored ones, and changed times for
+    /// which devices count as online.
     pub(crate) async fn store_contacts(
         &self,
         shard: &ShardHandle,
-        contacts: Vec<(String, Protocol, i64)>,
+        contacts: Vec<(String, v1::DeviceContact)>,
         deadline: Instant,
     ) -> Result<(), Failure> {
         let mut due = Vec::new();
-        for (name, protocol, at_ms) in contacts {
+        let has_online_times = shard.group().uses_later(LaterFeature::FleetOperations);
+        for (name, mut contact) in contacts {
+            let protocol = Protocol::stored(&contact.protocol);
+            contact.online_ms.take_if(|_| !has_online_times || protocol != Protocol::Lwm2m);
             let is_due = match shard.peek_records(|view| records::device(view, &name))? {
                 Some(record)
                     if record.is_deleted
@@ -255,15 +267,16 @@ impl RequestRouter {
                 {
                     false
                 }
-                Some(record) => record.contact_ms == 0 || at_ms - record.contact_ms >= CONTACT_PRECISION_MS,
+                Some(record) => {
+                    record.contact_ms == 0
+                        || contact.at_ms - record.contact_ms >= CONTACT_PRECISION_MS
+                        || contact.online_ms.is_some_and(|online_ms| online_ms != record.online_ms)
+                }
                 // An scl gets its record when it is created.
                 None => !protocol.is_managed(),
             };
             if is_due {
-                due.push((
-                    name,
-                    Operation::Contact(v1::DeviceContact { protocol: protocol.name().to_owned(), at_ms }),
-                ));
+                due.push((name, Operation::Contact(contact)));
             }
             tokio::task::consume_budget().await;
         }
