@@ -48,7 +48,7 @@ struct Grant {
     send_limit: u64,
     renew_ms: i64,
     expires_ms: i64,
-    /// False until the cluster has confirmed that it has the session.
+    /// False while the cluster may not have the session.
     is_confirmed: bool,
 }
 
@@ -178,6 +178,8 @@ impl Lease {
             return Some(Change { is_first: true, ..self.change(grant, progress) });
         };
         if grant.is_confirmed && self.must_remove(grant, progress) {
+            // Until the outcome is known, a later change must be able to store the session again.
+            self.grant = Some(Grant { is_confirmed: false, ..grant });
             return self.removal();
         }
         let renewed = self.renewed(grant.ip, progress);

@@ -176,6 +176,18 @@ fn after_a_release_no_record_is_skipped_and_after_a_crash_at_most_one_range() {
 }
 
 #[test]
+fn a_release_stores_a_session_whose_removal_is_in_flight() {
+    let mut cluster = Cluster::default();
+    let mut edge = Edge::new(Lease::new(0), 1, 1);
+    edge.receive(&mut cluster, 0);
+    edge.lease.is_superseded = true;
+    cluster.apply(edge.lease.renew(edge.progress).unwrap());
+    assert_eq!(cluster.stored(), None);
+    cluster.apply(edge.lease.release(edge.progress).unwrap());
+    assert_eq!(Edge::take_over(&mut cluster, 2).unwrap().lease.floor, 2);
+}
+
+#[test]
 fn no_record_is_skipped_after_one_at_a_draining_edge() {
     let mut cluster = Cluster::default();
     let mut edge = Edge::new(Lease::new(0), 1, 1);
