@@ -111,9 +111,17 @@ impl Get {
         let names = self.name.iter().map(|name| ("name", Some(name.clone())));
         let search_strings = self.search_string.iter().map(|text| ("searchString", Some(text.clone())));
         let path = self.selector.readings(edge, criteria.into_iter().chain(names).chain(search_strings));
-        let response = match (edge.open(Method::GET, &path, output.media_type(), NOTHING).await, container) {
+        let open = || edge.open(Method::GET, &path, output.media_type(), NOTHING);
+        let response = match (open().await, container) {
             (Ok(response), _) => response,
-            (Err(error), Some(container)) => return Err(edge.explained(container, error).await),
+            (Err(error), Some(container)) => match edge.explained(container, error).await {
+                // The container may have been created between the two requests.
+                DataError::NoReadings => open().await.map_err(|error| match error {
+                    DataError::Missing(_) => DataError::NoReadings,
+                    other => other,
+                })?,
+                other => return Err(other),
+            },
             (Err(error), None) => return Err(error),
         };
         let mut response = Answer::new(edge, response.into_body());
