@@ -2685,6 +2685,11 @@ pub struct DtlsSession {
     /// The session has had several holders. Its removal then leaves it without `sealed`, so that the first one cannot store it again.
     #[prost(bool, tag = "14")]
     pub was_taken: bool,
+    /// The leader derives these from `secrets`: the time of the handshake, and a digest of the identity or the certificates.
+    #[prost(sint64, tag = "15")]
+    pub established_ms: i64,
+    #[prost(fixed64, tag = "16")]
+    pub identity: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 #[prost(skip_debug)]

@@ -33,6 +33,7 @@ pub(crate) enum Guard {
     BlockOfListedCredential,
     BlockOfClusterCredential,
     RegistryOnlyForOperator,
+    BootstrapKey,
     ReusedName,
     ReusedNameInSpace,
     PasswordHash,

@@ -11,6 +11,7 @@ mod rotation;
 mod space;
 
 mod block;
+mod bootstrap_key;
 mod read_only;
 mod records;
 mod registry;
@@ -77,6 +78,7 @@ pub(crate) async fn registry(matrix: &Matrix) {
         let in_cluster = async |column| block::in_cluster(&site, edges, column).await;
         matrix.row(Guard::BlockOfClusterCredential, in_cluster).await;
         matrix.row(Guard::RegistryOnlyForOperator, async |column| records::check(&site, column).await).await;
+        matrix.row(Guard::BootstrapKey, async |column| bootstrap_key::check(&site, column).await).await;
     });
     site.finish(matrix);
 }

@@ -38,6 +38,10 @@ fn nothing_is_lost_across_restarts_and_a_week_offline() {
         story.send_from_site().await;
         story.send_order().await;
         story.check("the start").await;
+        for service in [&story.site.nodes[0], &story.site.gateway] {
+            let programs = service.metrics().await.by_label("banyan_build_info", "program");
+            assert_eq!(Vec::from_iter(programs.keys()), ["banyan"]);
+        }
 
         story.site.gateway.stop(Signal::Terminate).await;
         story.send_order().await;

@@ -15,7 +15,9 @@ use banyan_model::{
     key::{Key, Range},
     path::Slot,
 };
-use banyan_proto::v1::{DtlsChange, DtlsPage, DtlsQuery, DtlsSession, DtlsSessionKey, RegistryStatus};
+use banyan_proto::v1::{
+    DtlsChange, DtlsPage, DtlsQuery, DtlsSecrets, DtlsSession, DtlsSessionKey, RegistryStatus,
+};
 use std::ops::ControlFlow;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -42,6 +44,14 @@ pub fn slot(ip: &[u8]) -> Slot {
 /// Returns the slot that a change belongs to.
 pub fn slot_of(change: &DtlsChange) -> Slot {
     slot(change.session.as_ref().and_then(|session| session.key.as_ref()).map_or(&[], |key| &key.ip))
+}
+
+/// Removes the secrets from a session, and leaves what tells which other sessions it replaces.
+pub fn take_secrets(session: &mut DtlsSession) -> Option<DtlsSecrets> {
+    let secrets = session.secrets.take()?;
+    session.established_ms = secrets.established_ms;
+    session.identity = xxh3_64(secrets.certificates.first().unwrap_or(&secrets.identity));
+    Some(secrets)
 }
 
 /// Returns the sessions that a query selects, including expired ones.
@@ -92,7 +102,7 @@ pub(crate) fn apply<V: TreeView>(
         if is_removal || after.sealed.is_empty() {
             return Ok(RegistryStatus::NotFound);
         }
-        remove_obsolete(tree, &key, after.port, now_ms)?;
+        remove_obsolete(tree, &key, &after, now_ms)?;
         replace(tree, &key, None, Some(&after));
         return Ok(RegistryStatus::Created);
     };
@@ -101,6 +111,7 @@ pub(crate) fn apply<V: TreeView>(
         return Ok(RegistryStatus::Taken);
     }
     after.was_taken = before.was_taken || before.holder != after.holder;
+    (after.established_ms, after.identity) = (before.established_ms, before.identity);
     if after.sealed.is_empty() {
         after.sealed = before.sealed.clone();
     }
@@ -117,21 +128,24 @@ fn tombstone(session: DtlsSession) -> Option<DtlsSession> {
     session.was_taken.then(|| DtlsSession { sealed: Default::default(), ..session })
 }
 
-/// Removes the earlier sessions of an entity at the address of its new one, and some expired sessions.
+/// Removes the earlier sessions of an identity at the address of its new one, and some expired sessions.
 fn remove_obsolete<V: TreeView>(
     tree: &mut Transaction<'_, V>,
-    new: &DtlsSessionKey,
-    port: u32,
+    DtlsSessionKey { ip, entity, .. }: &DtlsSessionKey,
+    new: &DtlsSession,
     now_ms: i64,
 ) -> Result<(), V::Error> {
-    let suffix = [&port.to_be_bytes()[..], &new.entity.to_be_bytes()].concat();
-    let replaced = below(address_key(PORTS, &new.ip, &suffix));
-    let expired = Range { to: expiry_key(&new.ip, now_ms, 0).bytes, ..below(expiry_key(&new.ip, 0, 0)) };
-    for range in [replaced, expired].into_iter().filter(|range| range.from < range.to) {
+    let suffix = [&new.port.to_be_bytes()[..], &entity.to_be_bytes()].concat();
+    let same_address = below(address_key(PORTS, ip, &suffix));
+    let expired = Range { to: expiry_key(ip, now_ms, 0).bytes, ..below(expiry_key(ip, 0, 0)) };
+    for range in [same_address, expired].into_iter().filter(|range| range.from < range.to) {
         for key in records::first::<DtlsSessionKey, _>(tree.view(), &range, EXPIRED_PER_SESSION)? {
-            let session = get::<DtlsSession, _>(tree.view(), &session_key(&key))?;
-            let rest = session.clone().filter(|session| session.expires_ms > now_ms).and_then(tombstone);
-            replace(tree, &key, session.as_ref(), rest.as_ref());
+            let Some(old) = get::<DtlsSession, _>(tree.view(), &session_key(&key))? else { continue };
+            if old.expires_ms <= now_ms {
+                replace(tree, &key, Some(&old), None);
+            } else if old.identity == new.identity && old.established_ms < new.established_ms {
+                replace(tree, &key, Some(&old), tombstone(old.clone()).as_ref());
+            }
         }
     }
     Ok(())

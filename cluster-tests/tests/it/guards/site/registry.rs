@@ -79,6 +79,26 @@ impl Site {
         self.ctl(&["device", "import", &file]).await.map(drop)
     }
 
+    /// Imports an LwM2M device. Returns it, and its bootstrap identity with the bootstrap key and with the device's own secret.
+    pub(crate) async fn import_with_bootstrap_key(
+        &self,
+        column: Column,
+    ) -> Result<(Account, [Login; 2]), String> {
+        let [password, bootstrap_key] = [random_text(), random_text()];
+        let account =
+            Account::new(column, format!("/m2m/scls/device{}", next_number())).with_secret(&password);
+        let (name, key_hex) = (account.name(), HEXLOWER.encode(bootstrap_key.as_bytes()));
+        let file = format!(
+            "name,protocol,password,bootstrap_identity,bootstrap_key_hex\n{name},lwm2m,{password},bs-{name},{key_hex}\n"
+        );
+        self.edge().request("POST", "/m2m/devices", "text/csv", &file, &[200]).await?;
+        let logins = [bootstrap_key, password].map(|secret| match column.transport {
+            Transport::Dtls => Login::Key { identity: format!("bs-{name}"), key: secret.into() },
+            _ => Login::Password { user: format!("bs-{name}"), password: secret },
+        });
+        Ok((account, logins))
+    }
+
     /// Creates a record without credentials for an application. An scl can be blocked without one.
     pub(crate) async fn register(&self, account: &Account) -> Result<(), String> {
         if account.is_scl() {

@@ -176,10 +176,15 @@ impl Accounts {
         login: &str,
         find: impl Fn(&Arc<Account>) -> Option<DeviceLogin>,
     ) -> Result<(Verdict, Option<Arc<Account>>), LookupError> {
-        if let Some(login) = self.cached(kind, login).as_ref().and_then(&find) {
+        // A bootstrap identity is valid only with its key, in DTLS.
+        let is_bootstrap =
+            |account: &Account| kind == LoginKind::User && account.bootstrap_key(login).is_some();
+        if let Some(login) =
+            self.cached(kind, login).filter(|account| !is_bootstrap(account)).as_ref().and_then(&find)
+        {
             return Ok((Verdict::Accepted(login), None));
         }
-        let account = self.look_up(kind, login).await?;
+        let account = self.look_up(kind, login).await?.filter(|account| !is_bootstrap(account));
         let verdict = match &account {
             Some(account) if account.is_blocked() => Verdict::Blocked,
             Some(account) if account.logins(false).next().is_some() || kind != LoginKind::User => {

@@ -88,7 +88,10 @@ impl<V: TreeView> Context<'_, V> {
                     && contact.at_ms - record.contact_ms >= RARE_CONTACT_MS;
                 record.contact_ms = contact.at_ms;
             }
-            record.online_ms = contact.online_ms.unwrap_or(record.online_ms);
+            // The exact time tells which reports of other edges are outdated.
+            if let Some(online_ms) = contact.online_ms.filter(|online_ms| *online_ms != record.online_ms) {
+                (record.online_ms, record.contact_ms) = (online_ms, record.contact_ms.max(contact.at_ms));
+            }
         })
     }
 

@@ -112,7 +112,7 @@ fn update(
             // The file's secret is wanted even if an earlier import had it, and a rotation has replaced it since.
             record.imported.clear();
         }
-        notice = add_secret(record, secret, mode, is_new)?;
+        notice = add_secret(record, secret, mode, is_new, put.bootstrap.is_some())?;
         if put.keeps_block && was_blocked {
             (record.is_blocked, notice.accepts) = (true, false);
         }
@@ -193,6 +193,7 @@ fn add_secret(
     secret: v1::SealedSecret,
     mode: PutMode,
     is_new: bool,
+    adds_bootstrap_key: bool,
 ) -> Result<v1::DeviceNotice, String> {
     let mut notice = v1::DeviceNotice::default();
     let is_import = mode != PutMode::Add;
@@ -219,7 +220,7 @@ fn add_secret(
         record.logins.iter_mut().for_each(|logins| logins.bootstrap.clear());
         record.is_blocked = false;
         notice.revokes_all = true;
-    } else if record.bootstrap.is_some() {
+    } else if record.bootstrap.is_some() || adds_bootstrap_key && has_secret {
         if record.sends_next {
             return Err(UNUSED_SECRET.to_owned());
         }

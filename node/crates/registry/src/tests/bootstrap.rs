@@ -41,6 +41,21 @@ fn the_old_key_stays_valid_until_the_new_one_is_used() {
 }
 
 #[test]
+fn a_first_bootstrap_key_delivers_the_new_key_on_its_line() {
+    let mut shard = Shard::default();
+    shard.put("a", Protocol::Lwm2m, "old", PutMode::Import);
+    let put = v1::PutDevice {
+        secret: secret("new"),
+        logins: Some(v1::DeviceLogins { bootstrap: "bs-a".to_owned(), ..Default::default() }),
+        bootstrap: Some(v1::BootstrapKey { key: secret("factory"), generated: None }),
+        mode: PutMode::ImportRotating.into(),
+        ..Default::default()
+    };
+    assert!(shard.run("a", Kind::Put(Box::new(put))).has_pending_key);
+    assert_eq!(shard.keys(), ["old", "new", "factory"]);
+}
+
+#[test]
 fn a_bootstrap_key_needs_its_own_identity_and_is_replaced_only_on_request() {
     let mut shard = Shard::default();
     assert_eq!(shard.put_bootstrap("a", "factory", PutMode::Import).status(), RegistryStatus::Rejected);

@@ -15,8 +15,23 @@ impl Shard {
     ) -> RegistryStatus {
         let key = Some(v1::DtlsSessionKey { ip: ip.to_vec().into(), entity, id });
         let version = self.now_ms.cast_unsigned() + 1;
-        let session =
-            v1::DtlsSession { key, port, expires_ms, version, sealed: "keys".into(), ..Default::default() };
+        self.put_session(
+            v1::DtlsSession { key, port, expires_ms, version, ..Default::default() },
+            "",
+            id as i64,
+        )
+    }
+
+    fn put_session(
+        &mut self,
+        session: v1::DtlsSession,
+        identity: &'static str,
+        established_ms: i64,
+    ) -> RegistryStatus {
+        let secrets =
+            Some(v1::DtlsSecrets { identity: identity.into(), established_ms, ..Default::default() });
+        let mut session = v1::DtlsSession { secrets, sealed: "keys".into(), ..session };
+        dtls::take_secrets(&mut session);
         self.run("", Kind::Dtls(Box::new(v1::DtlsChange { session: Some(session), ..Default::default() })))
             .status()
     }
@@ -60,4 +75,15 @@ fn a_new_session_removes_its_predecessor_at_the_port_and_expired_ones_of_other_a
     let neighbor = (0_u128..).map(u128::to_be_bytes).find(|ip| dtls::slot(ip) == dtls::slot(IP)).unwrap();
     shard.store_session(&neighbor, (4, 4), 5, i64::MAX);
     assert_eq!(shard.session_ids(v1::DtlsQuery::default()), [3]);
+}
+
+#[test]
+fn a_session_that_is_stored_late_or_has_another_identity_removes_no_other() {
+    let mut shard = Shard::default();
+    for (id, identity, established_ms) in [(1, "meter", 20), (2, "meter", 10), (3, "bootstrap", 30)] {
+        let key = Some(v1::DtlsSessionKey { ip: IP.into(), entity: 1, id });
+        let session = v1::DtlsSession { key, expires_ms: i64::MAX, ..Default::default() };
+        shard.put_session(session, identity, established_ms);
+    }
+    assert_eq!(shard.session_ids(v1::DtlsQuery::default()), [1, 2, 3]);
 }

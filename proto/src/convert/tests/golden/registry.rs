@@ -23,6 +23,8 @@ fn registry_records_are_written_byte_for_byte() {
         sealed: "sealed".into(),
         cluster: 10,
         was_taken: true,
+        established_ms: 15,
+        identity: 16,
     };
     message("registry.dtls", &session);
     let event = v1::DeviceEvent {

@@ -23,7 +23,7 @@ impl RequestRouter {
         }
         let Some(session) = &mut change.session else { return Ok(()) };
         session.cluster = self.cluster_id()?;
-        session.sealed = match session.secrets.take() {
+        session.sealed = match dtls::take_secrets(session) {
             Some(secrets) => self.device_secrets(deadline).await?.seal_session(session, &secrets)?.into(),
             None => bytes::Bytes::new(),
         };

@@ -9,6 +9,7 @@ use crate::{
 use banyan_model::{
     Body, Path, Representation, ResponsePrimitive, Timestamp, Value, path::Slot, placement::ShardId,
 };
+use banyan_proto::release::LaterFeature;
 use banyan_proto::v1::{
     self, answer::What, registry_query::Kind as Query, registry_response::Kind as Response,
 };
@@ -27,6 +28,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+/// How much later than an earlier report of the same contact a repeated one may place it.
+const REPORT_DELAY_MS: i64 = 3_000;
 /// Maximum number of devices, or of different values, in one response.
 const PAGE_MAX: usize = 1_000;
 /// Time after which a search responds with what it has, because a node that is silent for a second counts as frozen.
@@ -291,6 +294,7 @@ impl RequestRouter {
         }
         report.contacts.retain(|contact| (slots.first..=slots.last).contains(&device::slot(&contact.name)));
         let now_ms = clock::now().0;
+        report.contacts = without_outdated(shard, report.contacts, now_ms)?;
         let contacts = report.contacts.iter().map(|contact| {
             let stored = v1::DeviceContact {
                 protocol: contact.protocol.clone(),
@@ -380,4 +384,27 @@ fn advance_last_contact(registration: &mut Representation, time: Timestamp) {
             stored.text = time.to_string();
         }
     }
+}
+
+/// Omits the contacts of LwM2M devices that have registered again or deregistered at another edge since. An edge repeats its
+/// contacts to every new leader.
+fn without_outdated(
+    shard: &ShardHandle,
+    contacts: Vec<v1::PresenceContact>,
+    now_ms: i64,
+) -> Result<Vec<v1::PresenceContact>, ShardError> {
+    if !shard.group().uses_later(LaterFeature::FleetOperations) {
+        return Ok(contacts);
+    }
+    let mut current = Vec::with_capacity(contacts.len());
+    for contact in contacts {
+        let latest_ms = now_ms.saturating_sub_unsigned(contact.ago_ms).saturating_add(REPORT_DELAY_MS);
+        let is_outdated = latest_ms < now_ms
+            && Protocol::stored(&contact.protocol) == Protocol::Lwm2m
+            && shard
+                .peek_records(|view| records::device(view, &contact.name))?
+                .is_some_and(|record| record.contact_ms > latest_ms && record.online_ms != contact.online_ms);
+        current.extend((!is_outdated).then_some(contact));
+    }
+    Ok(current)
 }
