@@ -33,6 +33,8 @@ edge:
     drain_period_ms: 60000
     # Prevents a gateway from registering another gateway's address.
     mid: {links: own}
+    # A full table of DTLS sessions takes half of an edge's memory.
+    coap: {sessions_max: 200000}
     # The MQTT subscriptions of all devices that share a login.
     limits: {identity_watches_max: 200000}
     mqtt:

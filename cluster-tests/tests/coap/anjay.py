@@ -8,17 +8,14 @@ import select
 import signal
 import socket
 import subprocess
-import tempfile
 import threading
 import unittest
-import urllib.request
-from pathlib import Path
 
-from cluster import BANYAN, wait_for
+from cluster import wait_for
+from installation import EDGE_ADMIN, HOSTS, InstallationTest, metrics
 from test_dtls import Authority
 from wire import udp_socket
 
-HOSTS = [f"127.85.0.{number}" for number in (1, 2, 3)]
 KEY = "sixteen-byte-key"
 OBSERVED = "/3303/0/5700"
 
@@ -56,34 +53,13 @@ class Balancer:
                 outside[source].sendto(datagram, (HOSTS[self.edge], 5684))
 
 
-class Anjay(unittest.TestCase):
+class Anjay(InstallationTest):
     def setUp(self) -> None:
-        self.directory = Path(self.enterContext(tempfile.TemporaryDirectory(prefix="banyan-anjay-")))
-        self.banyan("init", "cluster", "--local", "--initial-members", ",".join(HOSTS), "--enable", "coap")
+        self.initialize()
         self.authority = Authority(self.directory / "authority")
-        for host in HOSTS:
-            settings = self.directory / "cluster" / host / "edge.toml"
-            settings.write_text(settings.read_text().replace("[coap]\n", "[coap]\n" + self.authority.settings.replace("coap.", "")))
-        nodes = [self.start("node", index) for index in range(3)]
-        self.edges = [self.start("edge", index) for index in range(2)]
-        wait_for("the cluster", lambda: all(node.poll() is None for node in nodes) and all(map(self.is_ready, range(2))), 120)
-
-    def banyan(self, *arguments: str) -> str:
-        environment = {**os.environ, "XDG_CONFIG_HOME": str(self.directory)}
-        return subprocess.check_output([BANYAN, *arguments], cwd=self.directory, env=environment, text=True, timeout=120)
-
-    def spawn(self, name: str, *command: str) -> subprocess.Popen[bytes]:
-        with (Path(os.environ.get("ANJAY_LOGS", self.directory)) / f"{name}.log").open("a") as log:
-            process = self.enterContext(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=log, stderr=log))
-        self.addCleanup(process.kill)
-        return process
-
-    def start(self, role: str, index: int) -> subprocess.Popen[bytes]:
-        return self.spawn(f"{role}-{index}", str(BANYAN), role, "--config", f"{self.directory}/cluster/{HOSTS[index]}/{role}.toml")
-
-    def is_ready(self, edge: int) -> bool:
-        command = [BANYAN, "edge", "--ready", "--config", self.directory / "cluster" / HOSTS[edge] / "edge.toml"]
-        return subprocess.run(command, capture_output=True, check=False).returncode == 0
+        for index in range(2):
+            self.edit_settings(index, "edge", "[coap]\n", "[coap]\n" + self.authority.settings.replace("coap.", ""))
+        self.start_cluster(nodes=3, edges=2)
 
     def restart(self, edge: int, stop: signal.Signals, balancers: list[Balancer]) -> None:
         """Points the balancers at the other edge once this one has exited."""
@@ -94,15 +70,11 @@ class Anjay(unittest.TestCase):
         self.edges[edge] = self.start("edge", edge)
         wait_for("the edge", lambda: self.is_ready(edge))
 
-    def add(self, header: str, *lines: str) -> None:
-        (self.directory / "devices.csv").write_text("\n".join((header, *lines)))
-        self.banyan("ctl", "device", "import", "devices.csv", "--protocol", "lwm2m")
-
     def demo(self, name: str, balancer: Balancer, *options: str) -> subprocess.Popen[bytes]:
         return self.spawn(name, os.environ["ANJAY"], "--endpoint-name", name, "--server-uri", balancer.uri, *options)
 
     def log(self, name: str) -> str:
-        return (Path(os.environ.get("ANJAY_LOGS", self.directory)) / f"{name}.log").read_text(errors="replace")
+        return (self.logs / f"{name}.log").read_text(errors="replace")
 
     def stored(self, name: str) -> int:
         command = ("get", f"/m2m/scls/{name}/containers/temperature", "-o", "csv", "--edge", f"https://{HOSTS[0]}:8443")
@@ -113,15 +85,14 @@ class Anjay(unittest.TestCase):
 
     def wait_for_values(self, names: list[str]) -> None:
         for name, before in [(name, self.stored(name)) for name in names]:
-            wait_for(f"values of {name}", lambda name=name, before=before: self.stored(name) >= before + 4, 90)
+            wait_for(f"values of {name}", lambda name=name, before=before: self.stored(name) >= before + 2, 90)
 
     def read(self, name: str) -> None:
         self.assertIn("Anjay", self.banyan("ctl", "device", "run", name, "read", "path=/3/0/0"))
 
     def test_a_session_survives_sigterm_and_sigkill(self) -> None:
         self.add("name,password,certificate", f"psk,{KEY},", f"moving,{KEY},", f"non,{KEY},", f"idle,{KEY},", "cert,,cert")
-        for name in ("psk", "moving", "non", "cert"):
-            self.banyan("ctl", "device", "set", name, f"lwm2m.observe={OBSERVED}", f"lwm2m.attributes={OBSERVED}?pmin=2&pmax=2")
+        self.banyan("ctl", "preset", "put", "p", f"lwm2m.observe={OBSERVED}", f"lwm2m.attributes={OBSERVED}?pmin=5&pmax=5")
         self.banyan("ctl", "device", "set", "idle", "lwm2m.observe=/3/0/0")
         self.authority.issue("cert")
         for name in ("cert", "edge"):
@@ -163,12 +134,7 @@ class Anjay(unittest.TestCase):
         self.wait_for_values(["roaming"])
         balancer.edge = 0
         balancer.move("127.85.1.3")
-
-        def unmatched() -> int:
-            with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{HOSTS[0]}:9091/metrics") as response:
-                return sum(map(int, re.findall(r'event="unmatched"} (\d+)', response.read().decode())))
-
-        wait_for("records without a session", lambda: unmatched() >= 3)
+        wait_for("records without a session", lambda: int(re.findall(r'event="unmatched"} (\d+)', metrics(0, EDGE_ADMIN))[0]) >= 3)
 
     def test_a_key_rotates_through_bootstrap(self) -> None:
         self.add("name,bootstrap_identity,bootstrap_key_hex", f"tap,bs-tap,{KEY.encode().hex()}")

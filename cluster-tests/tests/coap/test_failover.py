@@ -8,7 +8,7 @@ import subprocess
 from aiocoap import POST, Code, Message
 from cluster import LOGIN, OWNER, Edge, wait_for
 from test_dtls import GNUTLS_PSK, PING, PSK, RESET, Client, DtlsTest, events
-from wire import Nat, message
+from wire import Nat, message, reply
 
 VALUES = 10
 
@@ -73,6 +73,14 @@ class Failover(DtlsTest):
         client.output.read()
         wait_for("a Reset", lambda: client.input.write(PING) and RESET in (client.output.read() or b""))
 
+    def test_a_stopping_edge_closes_a_session_that_it_cannot_store(self) -> None:
+        edge = self.secure_edge("drain_timeout_ms = 1000")
+        self.node_program.process.send_signal(signal.SIGSTOP)
+        self.addCleanup(self.node_program.process.send_signal, signal.SIGCONT)
+        client = self.openssl(edge.coaps, *PSK).ping()
+        edge.process.terminate()
+        self.assertEqual(client.process.wait(30), 0)
+
     def test_a_stopping_edge_closes_the_session_of_an_observer(self) -> None:
         edge = self.secure_edge()
         instances = self.container("watcher")
@@ -124,3 +132,19 @@ class Rotation(DtlsTest):
         wait_for("the rejection", lambda: "wrong key" in edge.log.read_text())
         self.ctl("device", "block", "tap")
         self.assertEqual(factory.process.wait(30), 0)
+
+    def test_the_trigger_tries_each_server_and_reports_a_device_that_lacks_it(self) -> None:
+        edge = self.secure_edge()
+        file = self.authority.directory / "devices.csv"
+        file.write_text("name,key_hex,bootstrap_identity,bootstrap_key_hex\nold,5a,bs-old,b5b5\n")
+        self.ctl("device", "import", str(file), "--protocol", "lwm2m")
+        self.ctl("device", "rotate", "old")
+        device = self.openssl(edge.coaps, "-psk_identity", "old", "-psk", "5a")
+        device.input.write(message(POST, "/rd?ep=old&lwm2m=1.0", b"</1/1>,</1/2>").encode())
+        for instance, code in ((1, Code.UNAUTHORIZED), (2, Code.NOT_FOUND)):
+            # The request may arrive in one piece with the response. It has four bytes of header and eight of token.
+            pattern = re.compile(rb"(?s).{12}\xb11\x01%d\x019" % instance)
+            trigger = wait_for("the trigger", lambda pattern=pattern: pattern.search(device.output.read() or b""))
+            device.input.write(reply(Message.decode(trigger[0]), code).encode())
+        wait_for("the event", lambda: "make the device bootstrap by other means" in self.ctl("device", "show", "old"))
+        device.ping()

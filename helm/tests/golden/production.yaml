@@ -216,6 +216,9 @@ data:
     public_uri = "https://banyan-edge.scl.svc.cluster.local"
     worker_threads = 2
 
+    [coap]
+    sessions_max = 200000
+
     [egress]
     reach = "routable"
     trusted = "/etc/ssl/certs/ca-certificates.crt"
@@ -320,7 +323,7 @@ spec:
   template:
     metadata:
       annotations:
-        checksum/config: dd434e2e48b71b3b05c810f76cc666ac2c1023a4f5d8e2c57dffbcb9c0ca2b6d
+        checksum/config: 6943fc776a939e9c2be96b9ccd9f7c65be5c152d7a11e946b8f3af4f547ab4a8
       labels:
         app.kubernetes.io/component: edge
         app.kubernetes.io/instance: banyan

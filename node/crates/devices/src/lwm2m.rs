@@ -1,7 +1,7 @@
 //! The LwM2M server, which runs on the CoAP listeners (docs/lwm2m.md, decision 96).
 //!
 //! - State: the tree has a `record` of each registration with its observations, so every edge understands every
-//!   message. `device` is what one edge remembers, and `identity` finds the device that has sent a message.
+//!   message. `device` is what one edge remembers, with `shared` parts, and `identity` finds the device that has sent a message.
 //! - From devices: `registrations`, `bootstrap`, and `notifications`, whose `values` are stored in their `order`.
 //! - To devices: only the edge that a device contacted last can reach it. Its `session` applies `presets`, sets up
 //!   `observations`, updates the `mirrors` of objects in the tree, and runs `commands`: `operations` and `firmware`
@@ -15,6 +15,7 @@ mod definitions;
 mod device;
 mod identity;
 mod record;
+mod shared;
 
 mod bootstrap;
 mod notifications;
@@ -56,16 +57,16 @@ use banyan_http::Client as HttpClient;
 use banyan_management::lwm2m::Resources;
 use banyan_model::{Entity, Path, Scl, Uri};
 use banyan_net::{FairPool, TenantId, TenantMemory};
-use banyan_registry::profile::Profile;
 use definitions::ObjectDefinitions;
 use device::{Device, DeviceCache};
 use parking_lot::Mutex;
 use rotation::BootstrapTriggers;
 use session::Lwm2mSession;
+use shared::SharedValues;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
-use tracing::{debug, warn};
+use tracing::warn;
 
 /// Maximum number of concurrent sessions. Further sessions wait, and new devices must retransmit their registration.
 const SESSIONS_MAX: usize = 10_000;
@@ -85,7 +86,7 @@ pub(crate) struct LwM2m {
     results: ResultRecorder,
     writer: Arc<ReportWriter>,
     definitions: ObjectDefinitions,
-    default_profile: Arc<Profile>,
+    shared: SharedValues,
     metrics: Arc<DeviceMetrics>,
     /// Downloads firmware for devices that cannot download it themselves.
     files: HttpClient,
@@ -152,7 +153,7 @@ impl LwM2m {
             results: ResultRecorder::new(edge, Arc::clone(metrics)),
             writer: ReportWriter::new(client.clone(), Arc::new(Sessions::new(false)), Arc::clone(metrics)),
             definitions: ObjectDefinitions::new(Arc::clone(resources)),
-            default_profile: Arc::default(),
+            shared: SharedValues::default(),
             metrics: Arc::clone(metrics),
             files: cluster.contacts.clone(),
             packages: firmware::Packages::default(),
@@ -202,7 +203,7 @@ impl LwM2m {
     pub(crate) async fn wake(self: &Arc<Self>, job: u64, scl: &str, idle: &IdleSessions) -> Delivery {
         let Some(path) = Path::parse(scl) else { return Delivery::elsewhere(job) };
         let device = self.reachable_device(path, idle).await.unwrap_or_else(|why| {
-            debug!(scl, why, "failed to look for the session of an idle LwM2M device");
+            warn!(scl, why, "failed to look for the session of an idle LwM2M device");
             None
         });
         let Some(device) = device else { return Delivery::elsewhere(job) };

@@ -6,8 +6,8 @@
 //! that can decrypt it, and a new IP address is on `probation` until it is verified.
 //!
 //! After the handshake, a `channel` protects the records with the exported keys (`cipher`), so that the session can be kept in the
-//! cluster's `store`. Its `lease` reserves sequence numbers, which a `renewal` extends. An edge that lacks a session finds it by a
-//! `lookup`, and continues it after a `takeover`.
+//! cluster's `store`. Its `lease` reserves sequence numbers, which a `renewal` extends and a `retirement` releases. An edge that lacks a
+//! session finds it by a `lookup`, and continues it after a `takeover`.
 
 mod channel;
 mod cipher;
@@ -24,6 +24,7 @@ mod probation;
 mod record_checks;
 mod renewal;
 mod resumption;
+mod retirement;
 mod search;
 mod session;
 mod store;
@@ -42,7 +43,6 @@ use banyan_edge_core::metrics::RateLimitedLog;
 use banyan_metrics::Gauge;
 use banyan_net::{Drain, Rates, Source, mid::PskError, tls::DtlsFiles};
 use banyan_program::clock;
-use banyan_proto::v1;
 use bytes::Bytes;
 use channel::Channel;
 use context::Context;
@@ -53,8 +53,9 @@ use lease::Lease;
 use lookup::{Extent, Lookups};
 use parking_lot::Mutex;
 use resumption::{SavedSession, SessionCache};
+use retirement::{Retired, Retirement};
 use search::Searches;
-use session::{Origin, Retirement};
+use session::Origin;
 use std::{
     collections::HashMap,
     net::SocketAddr,
@@ -177,7 +178,7 @@ pub struct DtlsListener {
     lookups: [Lookups; 2],
     held_bytes: Arc<Semaphore>,
     /// The changes for sessions that have left the table. Locked after `sessions`.
-    retired: Mutex<Vec<v1::DtlsChange>>,
+    retired: Mutex<Vec<Retired>>,
     log: RateLimitedLog,
 }
 
@@ -261,7 +262,17 @@ impl DtlsListener {
 
     /// Returns the owners of all sessions.
     pub fn owners(&self) -> Vec<PskOwner> {
-        self.sessions.lock().iter().map(|session| session.owner.clone()).collect()
+        self.matching_owners(|_| true).into_iter().map(Arc::unwrap_or_clone).collect()
+    }
+
+    pub(crate) fn matching_owners(&self, is_meant: impl Fn(&PskOwner) -> bool) -> Vec<Arc<PskOwner>> {
+        self.sessions
+            .lock()
+            .iter()
+            .map(|session| &session.owner)
+            .filter(|owner| is_meant(owner))
+            .cloned()
+            .collect()
     }
 
     /// Closes the sessions of the matching owners. Handshakes that already have their key look it up again.
@@ -269,6 +280,12 @@ impl DtlsListener {
         let sessions = self.sessions.lock();
         self.revocations.fetch_add(1, Ordering::AcqRel);
         sessions.iter().filter(|session| is_meant(&session.owner)).for_each(|session| session.close());
+    }
+
+    /// Returns true if there are more revocations than `count`, and updates that.
+    fn has_revoked_since(&self, count: &mut u64) -> bool {
+        let current = self.revocations.load(Ordering::Acquire);
+        std::mem::replace(count, current) != current
     }
 
     /// Stops the sessions of the matching owners until the result is dropped.
@@ -417,7 +434,7 @@ impl DtlsListener {
         server: Arc<Server>,
         path: DatagramPath,
         prelude: Prelude,
-        saved: Option<Arc<SavedSession>>,
+        saved: Option<SavedSession>,
         mut datagrams: mpsc::Receiver<Bytes>,
     ) {
         let address = path.peer;
@@ -462,12 +479,10 @@ impl DtlsListener {
                 // revocation either count here or find the session.
                 let mut handshakes = self.handshakes.lock();
                 let mut sessions = self.sessions.lock();
-                let current = self.revocations.load(Ordering::Acquire);
-                if std::mem::replace(&mut revocations, current) == current {
+                if !self.has_revoked_since(&mut revocations) {
                     end_handshake(&mut handshakes, path.peer, datagrams);
                     let number = rand::random();
-                    let predecessor =
-                        SavedSession::new(&stream, &login).and_then(|saved| self.cache.put(saved, number));
+                    let predecessor = self.cache.put(&stream, &login, number);
                     for older in sessions.replace(&login.owner.identity, path.peer, predecessor) {
                         older.discard();
                         self.retire(&older, Retirement::Ended);

@@ -46,19 +46,23 @@ const PING_TIMEOUT: Duration = Duration::from_millis(400);
 pub struct Link {
     endpoint: Arc<Endpoint>,
     pub(super) route: Route,
-    ack_timeout: Option<Duration>,
+    ack_timeout_ms: Option<u32>,
 }
 
 #[derive(Clone)]
 pub(super) enum Route {
-    /// A route without an allowance is permanently verified.
-    Udp {
-        socket: DatagramSocket,
-        path: DatagramPath,
-        allowance: Option<Allowance>,
-    },
+    /// Boxed, because an edge keeps a link for each sleeping device.
+    Udp(Box<UdpRoute>),
     Dtls(Arc<DtlsSession>),
     Tcp(Arc<Connection>),
+}
+
+#[derive(Clone)]
+pub(super) struct UdpRoute {
+    pub(super) socket: DatagramSocket,
+    pub(super) path: DatagramPath,
+    /// A route without an allowance is permanently verified.
+    pub(super) allowance: Option<Allowance>,
 }
 
 /// Identifies a peer.
@@ -124,19 +128,23 @@ impl Endpoint {
 
 impl Link {
     pub(super) fn new(endpoint: Arc<Endpoint>, route: Route) -> Link {
-        Link { endpoint, route, ack_timeout: None }
+        Link { endpoint, route, ack_timeout_ms: None }
     }
 
     /// Returns a link to the same peer whose confirmable messages, including pings, use this ACK_TIMEOUT (RFC 7252 4.8).
     #[must_use]
     pub fn with_ack_timeout(&self, ack_timeout: Duration) -> Link {
-        Link { ack_timeout: Some(ack_timeout), ..self.clone() }
+        Link { ack_timeout_ms: Some(ack_timeout.as_millis().try_into().unwrap_or(u32::MAX)), ..self.clone() }
+    }
+
+    fn ack_timeout(&self) -> Option<Duration> {
+        self.ack_timeout_ms.map(|ms| Duration::from_millis(ms.into()))
     }
 
     /// Returns the peer's current address.
     pub fn address(&self) -> SocketAddr {
         match &self.route {
-            Route::Udp { path, .. } => path.peer,
+            Route::Udp(udp) => udp.path.peer,
             Route::Dtls(session) => session.address(),
             Route::Tcp(connection) => connection.address,
         }
@@ -146,14 +154,14 @@ impl Link {
     pub fn owner(&self) -> Option<&PskOwner> {
         match &self.route {
             Route::Dtls(session) => Some(&session.owner),
-            Route::Udp { .. } | Route::Tcp(_) => None,
+            Route::Udp(_) | Route::Tcp(_) => None,
         }
     }
 
     /// Returns the number of the link's session or connection, or `None` over plain UDP.
     pub fn session(&self) -> Option<u64> {
         match &self.route {
-            Route::Udp { .. } => None,
+            Route::Udp(_) => None,
             Route::Dtls(session) => Some(session.number),
             Route::Tcp(connection) => Some(connection.number),
         }
@@ -167,7 +175,7 @@ impl Link {
     /// Returns true once the link's session or connection is closed.
     pub fn is_closed(&self) -> bool {
         match &self.route {
-            Route::Udp { .. } => false,
+            Route::Udp(_) => false,
             Route::Dtls(session) => session.is_closed(),
             Route::Tcp(connection) => connection.end.is_cancelled(),
         }
@@ -176,7 +184,7 @@ impl Link {
     /// Closes the link's session or connection.
     pub fn close(&self) {
         match &self.route {
-            Route::Udp { .. } => {}
+            Route::Udp(_) => {}
             Route::Dtls(session) => session.close(),
             Route::Tcp(connection) => connection.end.cancel(),
         }
@@ -248,15 +256,15 @@ impl Link {
     pub async fn proved(&self) -> Result<Link, LinkError> {
         if !self.is_proved() {
             let (ack_timeout, transmissions) =
-                self.ack_timeout.map_or((PING_TIMEOUT, PING_TRANSMISSIONS), |own| (own, TRANSMISSIONS));
+                self.ack_timeout().map_or((PING_TIMEOUT, PING_TRANSMISSIONS), |own| (own, TRANSMISSIONS));
             for _ in 0..PINGS {
                 self.ping(ack_timeout, transmissions).await?;
             }
             self.add_proof();
         }
         let mut link = self.clone();
-        if let Route::Udp { allowance, .. } = &mut link.route {
-            *allowance = None;
+        if let Route::Udp(udp) = &mut link.route {
+            udp.allowance = None;
         }
         Ok(link)
     }
@@ -274,7 +282,7 @@ impl Link {
 
     fn allowance(&self) -> Option<&Allowance> {
         match &self.route {
-            Route::Udp { allowance, .. } => allowance.as_ref(),
+            Route::Udp(udp) => udp.allowance.as_ref(),
             Route::Dtls(_) | Route::Tcp(_) => None,
         }
     }
@@ -308,8 +316,8 @@ impl Link {
     }
 
     pub(super) fn add_proof(&self) {
-        if let Route::Udp { path, .. } = &self.route {
-            self.endpoint.proofs.add(path.peer);
+        if let Route::Udp(udp) = &self.route {
+            self.endpoint.proofs.add(udp.path.peer);
         }
     }
 
@@ -327,14 +335,14 @@ impl Link {
     pub(super) fn send(&self, message: &Message) -> Result<(), LinkError> {
         match &self.route {
             Route::Tcp(connection) => connection.send(message),
-            Route::Udp { .. } | Route::Dtls(_) => self.send_datagram(&message.to_datagram()),
+            Route::Udp(_) | Route::Dtls(_) => self.send_datagram(&message.to_datagram()),
         }
     }
 
     pub(super) fn send_datagram(&self, datagram: &[u8]) -> Result<(), LinkError> {
         match &self.route {
-            Route::Udp { socket, path, .. } => {
-                socket.send_or_drop(datagram, *path);
+            Route::Udp(udp) => {
+                udp.socket.send_or_drop(datagram, udp.path);
                 Ok(())
             }
             Route::Dtls(session) => session.send(datagram),
@@ -375,7 +383,7 @@ impl Link {
         }
         message.kind = Kind::Confirmable;
         let datagram = message.to_datagram();
-        let ack_timeout = self.ack_timeout.unwrap_or(ACK_TIMEOUT);
+        let ack_timeout = self.ack_timeout().unwrap_or(ACK_TIMEOUT);
         let transmissions = async {
             for delay in backoff(ack_timeout).take(TRANSMISSIONS) {
                 if !self.spend(datagram.len(), PING_RESERVE_BYTES) {

@@ -2,7 +2,7 @@
 
 use super::{
     Code, DatagramPath, DatagramSocket, Kind, Link, LinkError, Message, OCTETS, TransferLimits, formats,
-    link::{Endpoint, Route},
+    link::{Endpoint, Route, UdpRoute},
     mapping::{self, ETSI_HEADERS, HOPS_MAX, REQUESTING_ENTITY, text},
     option, udp,
 };
@@ -86,12 +86,12 @@ async fn send(
         if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let socket = Arc::new(UdpSocket::bind((any, 0)).await?);
     socket.connect(address).await?;
-    let route = Route::Udp {
+    let route = UdpRoute {
         socket: DatagramSocket(Arc::clone(&socket)),
         path: DatagramPath::to(address),
         allowance: None,
     };
-    let link = Link::new(Endpoint::new(1), route);
+    let link = Link::new(Endpoint::new(1), Route::Udp(Box::new(route)));
     let limits =
         TransferLimits { block_bytes: BLOCK_BYTES, answer_bytes_max, timeout: Duration::from_secs(3_600) };
     tokio::select! {

@@ -1,6 +1,10 @@
 //! Datagram reception for plain UDP and DTLS.
 
-use super::{DatagramPath, DatagramSocket, Link, Server, UNPROVED_BYTES_MAX, link::Route, proof::Allowance};
+use super::{
+    DatagramPath, DatagramSocket, Link, Server, UNPROVED_BYTES_MAX,
+    link::{Route, UdpRoute},
+    proof::Allowance,
+};
 use bytes::Bytes;
 use std::{
     net::{IpAddr, SocketAddr},
@@ -28,8 +32,8 @@ impl Server {
     }
 
     fn link(&self, socket: &DatagramSocket, path: DatagramPath) -> Link {
-        let route = Route::Udp { socket: socket.clone(), path, allowance: Some(Allowance::default()) };
-        Link::new(Arc::clone(&self.endpoint), route)
+        let route = UdpRoute { socket: socket.clone(), path, allowance: Some(Allowance::default()) };
+        Link::new(Arc::clone(&self.endpoint), Route::Udp(Box::new(route)))
     }
 }
 

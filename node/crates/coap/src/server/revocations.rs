@@ -89,7 +89,7 @@ impl KeyedSessions {
     async fn follow_removals(&self) {
         loop {
             self.removal.notified().await;
-            let owners = self.listener.owners().into_iter().filter(|owner| owner.origin.is_none());
+            let owners = self.listener.matching_owners(|owner| owner.origin.is_none());
             let mut checks = stream::iter(owners)
                 .map(|owner| async move {
                     match self.keys.local_path(&owner) {
@@ -97,7 +97,7 @@ impl KeyedSessions {
                             .removals
                             .is_removed(&device)
                             .await
-                            .map(|is_removed| is_removed.then_some(owner.identity)),
+                            .map(|is_removed| is_removed.then(|| owner.identity.clone())),
                         None => Ok(None),
                     }
                 })
@@ -130,17 +130,22 @@ impl KeyedSessions {
             self.removal.notify_one();
         }
         if closures.closed.iter().any(|closure| !matches!(closure, Closure::Token(_))) {
+            let (mut keys, mut nodes) = (HashSet::new(), HashSet::new());
+            for closure in &closures.closed {
+                match closure {
+                    Closure::Key(key) => _ = keys.insert(key),
+                    Closure::Node(node) => _ = nodes.insert(node),
+                    Closure::Token(_) => {}
+                }
+            }
             let is_closed = |owner: &PskOwner| {
-                owner.origin.clone().is_some_and(|(key, node, _)| {
-                    closures.closed.contains(&Closure::Key(key))
-                        || closures.closed.contains(&Closure::Node(node))
-                })
+                owner.origin.as_ref().is_some_and(|(key, node, _)| keys.contains(key) || nodes.contains(node))
             };
             // The registry also reports changes that leave a key valid.
             let changed = Mutex::new(Vec::new());
             self.listener.close_sessions(|owner| match (is_closed(owner), is_in_registry(owner)) {
                 (true, true) => {
-                    changed.lock().push(owner.clone());
+                    changed.lock().push(Arc::new(owner.clone()));
                     false
                 }
                 (is_closed, _) => is_closed,
@@ -148,13 +153,13 @@ impl KeyedSessions {
             self.look_up_again(changed.into_inner(), DECIDE_WITHIN).await;
         }
         if closures.everything {
-            let owners = self.listener.owners().into_iter().filter(|owner| owner.origin.is_some());
-            self.look_up_again(owners.collect(), KEYS_TIMEOUT).await;
+            self.look_up_again(self.listener.matching_owners(|owner| owner.origin.is_some()), KEYS_TIMEOUT)
+                .await;
         }
     }
 
     /// Revalidates keys of the cluster, and suspends the sessions whose keys cannot be confirmed in time.
-    async fn look_up_again(self: &Arc<Self>, owners: Vec<PskOwner>, within: Duration) {
+    async fn look_up_again(self: &Arc<Self>, owners: Vec<Arc<PskOwner>>, within: Duration) {
         let mut undecided = self.close_invalid(owners, within).await;
         if undecided.is_empty() {
             return;
@@ -180,7 +185,7 @@ impl KeyedSessions {
     }
 
     /// Closes the sessions whose keys are no longer valid, and returns the owners whose lookups have failed.
-    async fn close_invalid(&self, owners: Vec<PskOwner>, within: Duration) -> Vec<PskOwner> {
+    async fn close_invalid(&self, owners: Vec<Arc<PskOwner>>, within: Duration) -> Vec<Arc<PskOwner>> {
         let checks = stream::iter(owners).map(|owner| async move {
             let lookup = self.keys.find_in_cluster(&owner.identity, (Ipv4Addr::UNSPECIFIED, 0).into());
             let present = timeout(within, lookup).await.ok().and_then(Result::ok);
@@ -203,7 +208,7 @@ impl KeyedSessions {
     }
 }
 
-fn has_identity_of(owners: &[PskOwner]) -> impl Fn(&PskOwner) -> bool {
+fn has_identity_of(owners: &[Arc<PskOwner>]) -> impl Fn(&PskOwner) -> bool {
     let identities: HashSet<&[u8]> = owners.iter().map(|owner| &owner.identity[..]).collect();
     move |owner| identities.contains(&owner.identity[..])
 }

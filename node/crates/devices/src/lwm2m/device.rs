@@ -72,7 +72,7 @@ impl DeviceCache {
     }
 }
 
-/// A device that has contacted this edge.
+/// A device that has contacted this edge. Its size is part of the cost of a sleeping session (docs/dtls.md#costs).
 pub(super) struct Device {
     /// The device's scl or attachedDevice.
     pub(super) path: Path,
@@ -226,7 +226,7 @@ impl LwM2m {
 
     /// Makes a link that of a device.
     async fn attach(&self, path: Path, link: &Link, record: Record) -> Result<Arc<Device>, String> {
-        let record = Arc::new(record);
+        let record = self.share(record);
         let known = self.memory.lock().devices.get(&path).cloned();
         let is_new = known.is_none();
         let device = match known {

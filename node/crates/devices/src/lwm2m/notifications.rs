@@ -232,7 +232,7 @@ impl LwM2m {
         warn!(device = %device.path, why, "rejected an LwM2M value");
         self.metrics.lwm2m.invalid.inc();
         let detail = format!("value not stored: {why}");
-        self.list_rejected(&device.record().registration.endpoint, link, &detail);
+        self.list_rejected(&device.record().endpoint, link, &detail);
         self.guard.presence().record(&device.path, Cause::InvalidMessage, &detail, Some(link.address()));
         why
     }

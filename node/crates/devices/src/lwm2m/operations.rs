@@ -18,7 +18,7 @@ use banyan_registry::{
     profile::{PATHS_MAX, attribute},
 };
 use serde_json::{Map, Value as Json};
-use std::ops::RangeInclusive;
+use std::{ops::RangeInclusive, sync::Arc};
 
 /// An operation with valid arguments.
 pub(super) enum Operation {
@@ -202,7 +202,7 @@ impl Lwm2mSession<'_> {
         let Some(seconds) = lifetime.and_then(|entry| entry.value.to_string().parse().ok()) else {
             return Ok(());
         };
-        self.save_record(|record| record.registration.lifetime = seconds).await
+        self.save_record(|record| Arc::make_mut(&mut record.registration).lifetime = seconds).await
     }
 
     /// Adds the names and units to values, and masks the secret ones.
@@ -237,8 +237,9 @@ impl Lwm2mSession<'_> {
     async fn record_instance(&mut self, instance: &ResourcePath, exists: bool) -> Result<(), SessionError> {
         self.refresh_objects();
         self.save_record(|record| {
-            record.registration.objects.retain(|other| other != instance);
-            record.registration.objects.extend(exists.then(|| instance.clone()));
+            let objects = &mut Arc::make_mut(&mut record.registration).objects;
+            objects.retain(|other| other != instance);
+            objects.extend(exists.then(|| instance.clone()));
         })
         .await
     }

@@ -33,7 +33,7 @@ impl Sequences {
     /// Records a notification. For an overtaken one, returns a time that puts it before those that overtook it.
     pub(super) fn add(&mut self, observation: u16, sequence: u32, now_ms: i64) -> Option<i64> {
         let arrival = Arrival { sequence, at_ms: now_ms };
-        self.0.retain(|newest| now_ms - newest.arrival.at_ms <= REORDERING_MS);
+        self.forget_old(now_ms);
         let Some(newest) = self.0.iter_mut().find(|newest| newest.observation == observation) else {
             self.0.reserve_exact(1);
             self.0.push(Newest { observation, arrival, after_gap: arrival });
@@ -49,6 +49,12 @@ impl Sequences {
         }
         newest.arrival = arrival;
         None
+    }
+
+    /// Frees the notifications that can no longer have overtaken another.
+    pub(super) fn forget_old(&mut self, now_ms: i64) {
+        self.0.retain(|newest| now_ms - newest.arrival.at_ms <= REORDERING_MS);
+        self.0.shrink_to_fit();
     }
 
     /// Forgets an observation that has been requested again, because some devices then restart its numbers.

@@ -39,17 +39,17 @@ impl LwM2m {
     }
 
     fn profile_of(&self, round: &PresetRound) -> (Arc<Profile>, SettingFaults) {
-        let mut profile = Arc::clone(&self.default_profile);
+        let mut profile = Profile::default();
         let mut faults = Vec::new();
         for setting in round.values().filter(|value| value.key.starts_with(PREFIX)) {
-            if let Err(why) = Arc::make_mut(&mut profile).set(&setting.key, &setting.value) {
+            if let Err(why) = profile.set(&setting.key, &setting.value) {
                 faults.push((setting.key.clone(), invalid(why)));
             }
         }
         if let Some(secrets) = round.secrets().filter(|secrets| !secrets.names().is_empty()) {
-            Arc::make_mut(&mut profile).secrets = secrets;
+            profile.secrets = secrets;
         }
-        (profile, faults)
+        (self.shared.profiles.share(Arc::new(profile)), faults)
     }
 }
 

@@ -12,7 +12,7 @@ use banyan_model::{
 use banyan_program::clock;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{mem, net::SocketAddr, sync::Arc, time::Duration};
 use tracing::warn;
 
 const NAME: &str = "registration";
@@ -31,9 +31,11 @@ pub(super) const CONTENDED: &str = "failed to store a registration: too many con
 /// A stored registration.
 #[derive(Clone, PartialEq, Default)]
 pub(super) struct Record {
-    pub(super) registration: Registration,
+    /// It lacks the endpoint name, so that devices can share it.
+    pub(super) registration: Arc<Registration>,
+    pub(super) endpoint: Box<str>,
     /// The last segment of the registration's location. It is empty if release 0.3.0 has written the record.
-    pub(super) id: String,
+    pub(super) id: Box<str>,
     /// 48 random bits, with which the id and the tokens of all observations start. A new Register keeps them.
     pub(super) tag: u64,
     /// The number of writes, and its value before the last Register.
@@ -44,17 +46,19 @@ pub(super) struct Record {
     pub(super) address: Option<SocketAddr>,
     /// The edge that received the last Register or Update.
     pub(super) edge: u64,
-    pub(super) setup: Setup,
-    /// The units that the device has reported, by object instance.
-    pub(super) units: Vec<([u16; 2], String)>,
+    pub(super) setup: Arc<Setup>,
+    pub(super) units: Arc<Units>,
     /// When the last Register arrived at its edge; 0 if release 0.4.0 has written the record.
     pub(super) registered_ms: i64,
     /// When it is read, this is the last contact that the cluster knows of, which need not be the written one.
     pub(super) contact_ms: i64,
     expires_ms: i64,
     /// Empty if the resource does not exist yet.
-    etag: String,
+    etag: Box<str>,
 }
+
+/// The units that a device has reported, by object instance.
+pub(super) type Units = Vec<([u16; 2], String)>;
 
 /// What sessions have set up on the device.
 #[derive(Clone, PartialEq, Default, Serialize, Deserialize)]
@@ -133,6 +137,16 @@ pub(super) fn split_token(token: &[u8]) -> Option<(u64, u16)> {
 }
 
 impl Record {
+    /// Returns the registration with its endpoint name.
+    pub(super) fn whole_registration(&self) -> Registration {
+        Registration { endpoint: self.endpoint.to_string(), ..Registration::clone(&self.registration) }
+    }
+
+    pub(super) fn set_registration(&mut self, mut registration: Registration) {
+        self.endpoint = mem::take(&mut registration.endpoint).into();
+        self.registration = Arc::new(registration);
+    }
+
     /// Returns the time for which the registration lasts without a message from the device.
     pub(super) fn valid_for(&self) -> Duration {
         let lifetime = Some(self.registration.lifetime).filter(|seconds| (1..LIFETIME_MAX).contains(seconds));
@@ -178,21 +192,23 @@ impl Record {
         let text = |name: &str| {
             stored.elements().iter().find(|element| element.name == name).map_or("", |element| &element.text)
         };
+        let mut registration = Registration::of_parameters(text);
         Record {
-            registration: Registration::of_parameters(text),
-            id: text("location").to_owned(),
+            endpoint: mem::take(&mut registration.endpoint).into(),
+            registration: Arc::new(registration),
+            id: text("location").into(),
             tag: u64::from_str_radix(text("tag"), 16).unwrap_or_default(),
             revision: text("revision").parse().unwrap_or_default(),
             generation: text("generation").parse().unwrap_or_default(),
             is_keyless: text("keyless") == "true",
             address: text("address").parse().ok(),
             edge: u64::from_str_radix(text("edge"), 16).unwrap_or_default(),
-            setup: from_json(device, text("setup")),
-            units: from_json(device, text("units")),
+            setup: Arc::new(from_json(device, text("setup"))),
+            units: Arc::new(from_json(device, text("units"))),
             registered_ms: text("registeredMs").parse().unwrap_or_default(),
             contact_ms: Timestamp::parse(text("lastContact")).map_or(0, |time| time.0),
             expires_ms: stored.datetime("expirationTime").map_or(0, |time| time.0),
-            etag,
+            etag: etag.into(),
         }
     }
 
@@ -201,15 +217,15 @@ impl Record {
         let own = [
             ("address", self.address.map(|address| address.to_string()).unwrap_or_default()),
             ("lastContact", Timestamp(self.contact_ms).to_string()),
-            ("location", self.id.clone()),
+            ("location", self.id.to_string()),
             ("tag", format!("{:012x}", self.tag)),
             ("revision", self.revision.to_string()),
             ("generation", self.generation.to_string()),
             ("registeredMs", self.registered_ms.to_string()),
             ("keyless", self.is_keyless.to_string()),
             ("edge", format!("{:016x}", self.edge)),
-            ("setup", to_json(&self.setup)),
-            ("units", to_json(&self.units)),
+            ("setup", to_json(&*self.setup)),
+            ("units", to_json(&*self.units)),
         ];
         let element = |(name, text): (&str, String)| Element {
             namespace: NAMESPACE.to_owned(),
@@ -217,7 +233,7 @@ impl Record {
             text,
             ..Element::default()
         };
-        let children = self.registration.parameters().into_iter().chain(own).map(element).collect();
+        let children = self.whole_registration().parameters().into_iter().chain(own).map(element).collect();
         let mut object = Representation::new(ResourceType::MgmtObj);
         object.set("expirationTime", Value::Datetime(Timestamp(self.expires_ms)));
         object.set("searchStrings", Value::List(self.clues().map(Clue::search_string).collect()));
@@ -254,7 +270,7 @@ impl LwM2m {
             self.send_if_unchanged(Method::Update, device, record, Body::Representation(object)).await?
         };
         let is_written = is_written(&response)?;
-        record.etag = response.etag.unwrap_or_default();
+        record.etag = response.etag.unwrap_or_default().into();
         Ok(is_written)
     }
 
@@ -277,7 +293,7 @@ impl LwM2m {
             let is_final =
                 if is_edited { self.save_record(&device.path, &mut record).await? } else { attempt > 0 };
             if is_final {
-                let record = Arc::new(record);
+                let record = self.share(record);
                 device.contact.lock().cache(&record);
                 return Ok(is_edited.then_some(record));
             }
@@ -295,7 +311,7 @@ impl LwM2m {
         body: Body,
     ) -> Result<ResponsePrimitive, String> {
         let mut request = RequestPrimitive::new(method, resource(device), Entity(self.scl.base.clone()));
-        request.conditions.if_match = vec![record.etag.clone()];
+        request.conditions.if_match = vec![record.etag.to_string()];
         request.body = body;
         self.tree().send(request).await
     }

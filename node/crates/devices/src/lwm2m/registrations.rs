@@ -64,9 +64,9 @@ impl LwM2m {
             if is_overtaken && record.id != location(record.tag, request) {
                 return Err("a later Register of the device is already stored".to_owned().into());
             }
-            record.registration = registration.clone();
+            record.set_registration(registration.clone());
             record.generation = record.revision;
-            record.setup.restart();
+            Arc::make_mut(&mut record.setup).restart();
             record.address = None;
             record.registered_ms = received_ms;
             record.contact_ms = clock::now_ms();
@@ -81,7 +81,7 @@ impl LwM2m {
             self.metrics.strangers.remove(&rejected_id(endpoint), link.address());
             let mut response = Message::new(Code::CREATED);
             response.add(option::LOCATION_PATH, "rd");
-            response.add(option::LOCATION_PATH, record.id.clone());
+            response.add(option::LOCATION_PATH, record.id.to_string());
             let device = self.record_contact(path, link, record).await?;
             return Ok(self.then_session(response, device));
         }
@@ -100,16 +100,11 @@ impl LwM2m {
                 return Ok(not_registered());
             };
             let mut record = stored.clone();
-            if let Err(error) =
-                record.registration.update(&request.texts(option::URI_QUERY), &request.payload)
-            {
-                return Ok(self.refuse(
-                    &record.registration.endpoint,
-                    link,
-                    Code::BAD_REQUEST,
-                    &error.to_string(),
-                ));
+            let mut registration = record.whole_registration();
+            if let Err(error) = registration.update(&request.texts(option::URI_QUERY), &request.payload) {
+                return Ok(self.refuse(&registration.endpoint, link, Code::BAD_REQUEST, &error.to_string()));
             }
+            record.set_registration(registration);
             self.adopt(&mut record, link, entity.is_none());
             let needs_write = record != stored || record.needs_extension();
             record.contact_ms = clock::now_ms();
@@ -172,7 +167,7 @@ impl LwM2m {
                 found = Box::pin(self.load_record(&path)).await?.map(|record| (path, record));
             }
         }
-        Ok(found.filter(|(_, record)| record.id == id || record.id.is_empty()))
+        Ok(found.filter(|(_, record)| *record.id == *id || record.id.is_empty()))
     }
 
     /// Forgets the devices that have been silent for their lifetime, and ends their registrations.
@@ -181,10 +176,17 @@ impl LwM2m {
             tokio::time::sleep(EXPIRE_EVERY).await;
             let mut devices: Vec<_> =
                 self.memory.lock().devices.iter().map(|(_, device)| Arc::clone(device)).collect();
+            let now_ms = clock::now_ms();
             for device in &devices {
-                if device.contact.lock().has_closed_session() {
+                let has_closed_session = {
+                    let mut contact = device.contact.lock();
+                    contact.sequences.forget_old(now_ms);
+                    contact.has_closed_session()
+                };
+                if has_closed_session {
                     self.memory.lock().shrink(device);
                 }
+                tokio::task::consume_budget().await;
             }
             devices.retain(|device| is_silent(device) && self.memory.lock().devices.contains(&device.path));
             let server = &self;
@@ -215,7 +217,7 @@ impl LwM2m {
         if let Some(record) = self.load_record(&device.path).await?.filter(|record| record.edge == self.edge)
         {
             // Another edge may have written a longer lifetime.
-            let record = Arc::new(record);
+            let record = self.share(record);
             device.contact.lock().cache(&record);
             if !is_silent(device) || !self.end_registration(&device.path, &record).await? {
                 return Ok(());
@@ -255,10 +257,10 @@ impl LwM2m {
 }
 
 /// Returns the id of a new registration. It has 12 characters, because some builds of Wakaama misread longer ones.
-fn location(tag: u64, register: &Message) -> String {
+fn location(tag: u64, register: &Message) -> Box<str> {
     // A retransmission gets the same id at every edge, so it does not matter which response arrives.
     let message = xxh3_64_with_seed(&register.token, register.id.into());
-    BASE64URL_NOPAD.encode(&[&tag.to_be_bytes()[2..], &message.to_be_bytes()[..3]].concat())
+    BASE64URL_NOPAD.encode(&[&tag.to_be_bytes()[2..], &message.to_be_bytes()[..3]].concat()).into()
 }
 
 fn tag_in(location: &str) -> Option<u64> {

@@ -14,9 +14,11 @@ const SERVER_OBJECT: u16 = 1;
 const BOOTSTRAP_REQUEST_TRIGGER: u16 = 9;
 /// Minimum interval between the triggers for one key. After a failed bootstrap, it registers again immediately.
 const TRIGGER_EVERY: Duration = Duration::from_secs(3_600);
+/// The interval after a trigger that got no response.
+const RETRY_AFTER: Duration = Duration::from_secs(300);
 const DEVICES_MAX: NonZeroUsize = NonZeroUsize::new(20_000).expect("more than 0");
 
-/// The time of the last trigger, by the identity of the new key.
+/// The earliest time of the next trigger, by the identity of the new key.
 pub(super) struct BootstrapTriggers(Mutex<LruCache<Vec<u8>, Instant>>);
 
 impl BootstrapTriggers {
@@ -25,7 +27,11 @@ impl BootstrapTriggers {
     }
 
     fn is_due(&self, identity: &[u8]) -> bool {
-        self.0.lock().peek(identity).is_none_or(|last| last.elapsed() >= TRIGGER_EVERY)
+        self.0.lock().peek(identity).is_none_or(|next| *next <= Instant::now())
+    }
+
+    fn delay(&self, identity: &[u8], by: Duration) {
+        self.0.lock().put(identity.to_vec(), Instant::now() + by);
     }
 }
 
@@ -47,15 +53,26 @@ impl Lwm2mSession<'_> {
         if !has_other_key || self.requester.link.has_certificate() || !server.triggers.is_due(&identity) {
             return Ok(());
         }
-        let instance = self.record.registration.objects.iter().find_map(|path| match path.ids() {
-            [SERVER_OBJECT, instance] => Some(*instance),
-            _ => None,
-        });
-        let trigger =
-            ResourcePath::of(&[SERVER_OBJECT, instance.unwrap_or_default(), BOOTSTRAP_REQUEST_TRIGGER]);
+        let objects = self.record.registration.objects.iter();
+        let mut instances: Vec<_> =
+            objects.filter(|path| matches!(path.ids(), [SERVER_OBJECT, _])).cloned().collect();
+        if instances.is_empty() {
+            instances.push(ResourcePath::of(&[SERVER_OBJECT, 0]));
+        }
         self.ensure_awake().await?;
-        server.triggers.0.lock().put(identity, Instant::now());
-        if let Err(fault) = self.requester.call(Code::POST, &trigger).await? {
+        // A device may start its bootstrap without a response.
+        server.triggers.delay(&identity, RETRY_AFTER);
+        let mut result = Ok(());
+        // The instances of other servers deny access.
+        for instance in instances {
+            let trigger = instance.child(BOOTSTRAP_REQUEST_TRIGGER);
+            result = self.requester.call(Code::POST, &trigger).await?.map(drop);
+            if result.is_ok() {
+                break;
+            }
+        }
+        server.triggers.delay(&identity, TRIGGER_EVERY);
+        if let Err(fault) = result {
             let detail = format!(
                 "key rotation: {} {}; make the device bootstrap by other means",
                 fault.code, fault.text

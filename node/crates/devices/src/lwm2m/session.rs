@@ -81,7 +81,7 @@ impl<'a> Lwm2mSession<'a> {
         requester.last_heard = contact.last_heard;
         requester.trace = Trace::take(&mut state.changes);
         contact.interrupt = Some(requester.interrupt.clone());
-        let setup = record.setup.clone();
+        let setup = Setup::clone(&record.setup);
         Ok(Lwm2mSession {
             server,
             device,
@@ -159,7 +159,7 @@ impl<'a> Lwm2mSession<'a> {
 
     /// Stores the session's changes to the setup.
     pub(super) async fn save_setup(&mut self) -> Result<(), SessionError> {
-        if self.setup == self.record.setup { Ok(()) } else { self.save_record(|_| {}).await }
+        if self.setup == *self.record.setup { Ok(()) } else { self.save_record(|_| {}).await }
     }
 
     /// Stores a change to the registration, together with the setup. Aborts the session if a Register or another edge
@@ -172,7 +172,7 @@ impl<'a> Lwm2mSession<'a> {
             let is_current = record.is_same_registration(&self.record) && record.setup == self.record.setup;
             if is_current {
                 record.ensure_tag();
-                record.setup = self.setup.clone();
+                record.setup = Arc::new(self.setup.clone());
                 change(record);
             }
             is_current
@@ -204,7 +204,7 @@ impl<'a> Lwm2mSession<'a> {
             trigger_address: address.filter(|address| Some(address) != self.state.trigger_address.as_ref()),
             objects: objects::of_device(
                 &entries,
-                &self.record.registration.endpoint,
+                &self.record.endpoint,
                 self.record.registration.has(&[5, 0]),
             ),
             position: objects::position(&location, |seconds| {

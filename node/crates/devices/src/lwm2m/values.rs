@@ -99,9 +99,10 @@ impl LwM2m {
             return Ok(());
         }
         let remember = |record: &mut Record| {
-            record.units.retain(|(instance, _)| !units.contains_key(instance));
-            record.units.extend(units.iter().map(|(instance, unit)| (*instance, (*unit).to_owned())));
-            record.units.drain(..record.units.len().saturating_sub(UNITS_MAX));
+            let known = Arc::make_mut(&mut record.units);
+            known.retain(|(instance, _)| !units.contains_key(instance));
+            known.extend(units.iter().map(|(instance, unit)| (*instance, (*unit).to_owned())));
+            known.drain(..known.len().saturating_sub(UNITS_MAX));
             true
         };
         Box::pin(self.edit_record(device, remember)).await.map(drop)

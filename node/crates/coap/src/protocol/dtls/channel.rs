@@ -41,7 +41,7 @@ struct Exported {
     /// No record is sent with this sequence number or a higher one.
     send_limit: u64,
     /// The last flight of the handshake, until the peer has shown that it has arrived.
-    final_flight: Vec<Vec<u8>>,
+    final_flight: Box<[Vec<u8>]>,
 }
 
 /// What a record means for a session.
@@ -86,7 +86,8 @@ impl Channel {
         let Some(keys) = RecordKeys::export(stream.ssl()) else {
             return Channel { protection: Protection::OpenSsl(Box::new(stream)), fragment_bytes_max, output };
         };
-        let exported = Exported { final_flight: output.clone(), ..Exported::new(keys, next_encrypted) };
+        let exported =
+            Exported { final_flight: output.clone().into(), ..Exported::new(keys, next_encrypted) };
         Channel { protection: Protection::Exported(exported), fragment_bytes_max, output }
     }
 
@@ -175,7 +176,7 @@ impl Exported {
             window: Window::default(),
             next_sent,
             send_limit: u64::MAX,
-            final_flight: Vec::new(),
+            final_flight: Box::default(),
         }
     }
 
@@ -190,7 +191,7 @@ impl Exported {
             (HANDSHAKE, _) => output.extend(self.final_flight.iter().cloned()),
             _ if !is_new => {}
             (APPLICATION_DATA, [_, ..]) => {
-                self.final_flight = Vec::new();
+                self.final_flight = Box::default();
                 return Content::Message(content.into());
             }
             (ALERT, [level, alert]) if *level != WARNING || *alert == CLOSE_NOTIFY => {

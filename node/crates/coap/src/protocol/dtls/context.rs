@@ -31,7 +31,7 @@ const NO_ENCRYPT_THEN_MAC: SslOptions = SslOptions::from_bits_retain(1 << 19);
 pub(super) struct Secrets {
     pub(super) key: OnceLock<Zeroizing<Vec<u8>>>,
     /// The session to resume, in DER.
-    pub(super) session: Mutex<Option<Zeroizing<Vec<u8>>>>,
+    pub(super) session: Mutex<Option<Zeroizing<Box<[u8]>>>>,
 }
 
 pub(super) struct Context {

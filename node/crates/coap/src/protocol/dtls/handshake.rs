@@ -39,7 +39,7 @@ pub(super) struct Handshake<'a> {
     stream: SslStream<Datagrams>,
     secrets: Arc<Secrets>,
     /// The session that the peer may resume, and its renewed login.
-    offer: Option<(Arc<SavedSession>, Login)>,
+    offer: Option<(SavedSession, Login)>,
     /// The identity that the peer has presented, and its owner if known.
     claim: Option<(Vec<u8>, Option<PskOwner>)>,
     /// True if a ChangeCipherSpec has followed the claim, so that only a wrong key makes the Finished unreadable.
@@ -65,7 +65,7 @@ impl<'a> Handshake<'a> {
         listener: &'a DtlsListener,
         path: DatagramPath,
         prelude: Prelude,
-        saved: Option<Arc<SavedSession>>,
+        saved: Option<SavedSession>,
     ) -> Result<Self, String> {
         let secrets = Arc::<Secrets>::default();
         let stream = || {
@@ -101,7 +101,7 @@ impl<'a> Handshake<'a> {
 
     /// Lets OpenSSL resume a session if its credential is still valid. After an error, the peer's next ClientHello starts
     /// another attempt.
-    async fn offer_resumption(&mut self, saved: Arc<SavedSession>) -> Result<(), String> {
+    async fn offer_resumption(&mut self, saved: SavedSession) -> Result<(), String> {
         match self.listener.renew_login(&saved.login, self.path.peer).await {
             Ok(login) => {
                 if self.listener.keys.may_resume(&login.owner).await? {
@@ -198,7 +198,7 @@ impl<'a> Handshake<'a> {
             login
         } else if ssl.current_cipher().is_some_and(|suite| suite.name().starts_with("PSK-")) {
             let owner = self.claim.take().and_then(|(_, owner)| owner);
-            Login { owner: owner.ok_or("the handshake completed without a known key")?, certificate: None }
+            Login::from(owner.ok_or("the handshake completed without a known key")?)
         } else {
             self.check_certificate().await?
         };

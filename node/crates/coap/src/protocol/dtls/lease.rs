@@ -137,6 +137,11 @@ impl Lease {
         self.grant.is_some()
     }
 
+    /// Returns true if the cluster is known to have the session.
+    pub(super) fn is_confirmed(&self) -> bool {
+        self.grant.is_some_and(|grant| grant.is_confirmed)
+    }
+
     pub(super) fn receive_limit(&self) -> u64 {
         self.grant.map_or(u64::MAX, |grant| grant.receive_limit)
     }
@@ -236,7 +241,7 @@ impl Lease {
         let spare = if self.is_draining { 0 } else { RECEIVE_RANGE };
         // A replayed record must not move the limit away from the device.
         let receive_limit = if next_received > self.floor { next_received + spare } else { self.floor };
-        let is_confirmed = self.grant.is_some_and(|grant| grant.is_confirmed);
+        let is_confirmed = self.is_confirmed();
         Grant { ip, receive_limit, send_limit: next_sent + SEND_RANGE, renew_ms, expires_ms, is_confirmed }
     }
 

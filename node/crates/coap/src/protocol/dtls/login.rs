@@ -41,14 +41,19 @@ pub(crate) enum LoginError {
     Unavailable(String),
 }
 
-/// An authenticated peer.
+/// An authenticated peer. A session shares it with the state from which it can be resumed.
 #[derive(Clone)]
 pub(super) struct Login {
-    pub(super) owner: PskOwner,
-    pub(super) certificate: Option<CertificateLogin>,
+    pub(super) owner: Arc<PskOwner>,
+    pub(super) certificate: Option<Arc<CertificateLogin>>,
 }
 
-#[derive(Clone)]
+impl From<PskOwner> for Login {
+    fn from(owner: PskOwner) -> Login {
+        Login { owner: Arc::new(owner), certificate: None }
+    }
+}
+
 pub(super) struct CertificateLogin {
     pub(super) chain: Chain,
     /// The listener's certificate.
@@ -81,8 +86,12 @@ impl DtlsListener {
         }
         let identity = certificate::sha256(&chain[0]).to_vec();
         Ok(Login {
-            owner: PskOwner { identity, key: Vec::new().into(), entity, origin: None },
-            certificate: Some(CertificateLogin { chain: Arc::clone(chain), server: files.leaf(), watch }),
+            owner: Arc::new(PskOwner { identity, key: Vec::new().into(), entity, origin: None }),
+            certificate: Some(Arc::new(CertificateLogin {
+                chain: Arc::clone(chain),
+                server: files.leaf(),
+                watch,
+            })),
         })
     }
 
@@ -108,8 +117,7 @@ impl DtlsListener {
         let current = match chain {
             Some(chain) => Some(self.certificate_login(chain, address).await?),
             None => {
-                let owner = self.keys.find(identity, address).await;
-                owner.map_err(LoginError::Unavailable)?.map(|owner| Login { owner, certificate: None })
+                self.keys.find(identity, address).await.map_err(LoginError::Unavailable)?.map(Login::from)
             }
         };
         current

@@ -1,23 +1,19 @@
-//! Keeps the cluster up to date with the sessions of a listener: renews their leases, and releases or deletes those that leave.
+//! Renews the leases of the sessions of a listener, and finds the sessions that have ended.
 
 use super::{
-    DtlsListener, DtlsSession, SWEEP_EVERY,
-    hello::records,
-    lease::Outcome,
-    session::{HeldRecord, Retirement},
-    store::SessionStore,
+    DtlsListener, DtlsSession, SWEEP_EVERY, hello::records, lease::Outcome, retirement::Retirement,
+    session::HeldRecord, store::SessionStore, table::Rank,
 };
 use crate::protocol::{Kind, Message, Server};
 use banyan_client::{RequestError, internal::DtlsResult};
 use banyan_program::clock;
 use banyan_proto::v1::RegistryStatus;
-use std::{mem, sync::Arc, time::Duration};
+use std::{fmt::Display, sync::Arc, time::Duration};
 use tokio::time::sleep;
 
-/// Maximum number of idle sessions whose renewal one sweep starts.
+/// Maximum number of sessions that one sweep checks, and of those whose renewal it starts.
+const SWEPT_MAX: usize = 4_096;
 const RENEWALS_MAX: usize = 1_000;
-/// Maximum number of changes that wait for the next batch. A session whose change is dropped is treated as after a crash.
-const RETIRED_MAX: usize = 65_536;
 /// libcoap responds to only one ping in 250 ms.
 const PING_EVERY: Duration = Duration::from_millis(270);
 
@@ -27,43 +23,47 @@ impl DtlsListener {
         self.options.store.as_ref().filter(|store| store.is_in_use())
     }
 
-    /// Closes the sessions that have ended, even if they are idle, and renews the leases that no record has renewed.
+    /// Closes the sessions that have ended, even if they are idle, and renews the leases that no record has renewed. Each round
+    /// continues where the last one has stopped.
     pub(super) async fn sweep(self: &Arc<Self>, server: &Arc<Server>) {
+        let mut position = Rank::FIRST;
         loop {
             sleep(SWEEP_EVERY).await;
             let now_ms = clock::now_ms();
-            let is_storing = self.store().is_some();
-            let is_draining = self.options.drain.has_started();
-            let mut ended = Vec::new();
-            let mut due = Vec::new();
-            let mut sessions = self.sessions.lock();
-            for session in sessions.iter() {
-                if session.has_ended(now_ms) {
-                    ended.push(session.number);
-                } else if is_storing && due.len() < RENEWALS_MAX && session.start_renewal(now_ms, is_draining)
-                {
-                    due.push(Arc::clone(session));
+            let part: Vec<_> = self.sessions.lock().after(position).take(SWEPT_MAX).collect();
+            let mut is_last = part.len() < SWEPT_MAX;
+            let mut renewals = 0;
+            for (rank, session) in part {
+                if renewals == RENEWALS_MAX {
+                    is_last = false;
+                    break;
+                }
+                position = rank;
+                if !session.has_ended(now_ms) {
+                    renewals += usize::from(self.renew_if_due(server, &session, now_ms));
+                } else if self.sessions.lock().remove_same(&session) {
+                    self.retire(&session, Retirement::Ended);
                 }
             }
-            let ended: Vec<_> = ended.into_iter().filter_map(|number| sessions.remove(number)).collect();
-            drop(sessions);
-            ended.iter().for_each(|session| self.retire(session, Retirement::Ended));
-            for session in due {
-                tokio::spawn(Arc::clone(self).renew(Arc::clone(server), session));
+            if is_last {
+                position = Rank::FIRST;
             }
         }
     }
 
-    /// Starts to renew the lease of a session if that is due.
+    /// Starts to renew the lease of a session, and returns true, if that is due.
     pub(super) fn renew_if_due(
         self: &Arc<Self>,
         server: &Arc<Server>,
         session: &Arc<DtlsSession>,
         now_ms: i64,
-    ) {
-        if self.store().is_some() && session.start_renewal(now_ms, self.options.drain.has_started()) {
+    ) -> bool {
+        let is_due =
+            self.store().is_some() && session.start_renewal(now_ms, self.options.drain.has_started());
+        if is_due {
             tokio::spawn(Arc::clone(self).renew(Arc::clone(server), Arc::clone(session)));
         }
+        is_due
     }
 
     async fn renew(self: Arc<Self>, server: Arc<Server>, session: Arc<DtlsSession>) {
@@ -109,57 +109,11 @@ impl DtlsListener {
         }
     }
 
-    pub(super) fn report_store_error(&self, error: &RequestError) {
+    pub(super) fn report_store_error(&self, error: &impl Display) {
         self.options.counters.store_failed.inc();
         if self.log.allows("store") {
             tracing::warn!(%error, "failed to read or store a DTLS session");
         }
-    }
-
-    /// Closes a session that has left the table, and queues its change.
-    pub(super) fn retire(&self, session: &DtlsSession, why: Retirement) {
-        let was_open = !session.is_closed();
-        let change = session.retire(why, self.store());
-        let counters = &self.options.counters;
-        if change.as_ref().is_some_and(|change| !change.is_removal) {
-            counters.released.inc();
-        } else if was_open && why == Retirement::Evicted {
-            counters.evicted.inc();
-            if self.log.allows("eviction") {
-                tracing::warn!(source = %session.address(), "closed a DTLS session that is not stored; raise coap.sessions_max");
-            }
-        }
-        let mut retired = self.retired.lock();
-        if retired.len() < RETIRED_MAX || why == Retirement::Stopped {
-            retired.extend(change);
-        } else if change.is_some() {
-            counters.store_failed.inc();
-        }
-    }
-
-    /// Writes the changes of retired sessions until the future is dropped.
-    pub(super) async fn follow_retirements(&self) {
-        loop {
-            sleep(SWEEP_EVERY).await;
-            self.write_retired().await;
-        }
-    }
-
-    async fn write_retired(&self) {
-        let changes = mem::take(&mut *self.retired.lock());
-        let Some(store) = &self.options.store else { return };
-        let results = store.change_all(changes).await;
-        results
-            .iter()
-            .filter_map(|result| result.as_ref().err())
-            .for_each(|error| self.report_store_error(error));
-    }
-
-    /// Leaves the sessions to the next edge, the most recently active ones first, and closes those that cannot be stored.
-    pub(crate) async fn release_sessions(&self) {
-        let sessions = self.sessions.lock().take_all();
-        sessions.iter().for_each(|session| self.retire(session, Retirement::Stopped));
-        self.write_retired().await;
     }
 }
 

@@ -2,7 +2,7 @@
 
 mod storage;
 
-pub(super) use storage::{HeldRecord, Retirement};
+pub(super) use storage::HeldRecord;
 
 use super::{
     channel::{Channel, Content},
@@ -16,7 +16,14 @@ use banyan_metrics::Gauge;
 use banyan_program::clock;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use std::{collections::VecDeque, mem, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    collections::VecDeque,
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
+    mem,
+    net::SocketAddr,
+    sync::Arc,
+    time::Duration,
+};
 use tokio::{sync::Semaphore, time::Instant};
 
 /// How long a network may delay a ClientHello. A later one with the same random value is from a device that repeats the
@@ -25,16 +32,17 @@ const DELAY_MAX: Duration = Duration::from_secs(30);
 /// Idle timeout of a session that is not stored.
 const IDLE_TIMEOUT_MS: i64 = 2 * 86_400_000;
 
-/// A session with an authenticated peer.
+/// A session with an authenticated peer. An edge has hundreds of thousands, so every byte counts (docs/dtls.md#costs).
 pub(in crate::protocol) struct DtlsSession {
     /// The same at every edge.
     pub(in crate::protocol) number: u64,
-    pub(in crate::protocol) owner: PskOwner,
-    pub(super) certificate: Option<Box<CertificateLogin>>,
+    pub(in crate::protocol) owner: Arc<PskOwner>,
+    pub(super) certificate: Option<Arc<CertificateLogin>>,
     /// True after an abbreviated handshake or a takeover.
     pub(super) is_resumed: bool,
-    /// The random value of the ClientHello, and the end of its handshake.
-    hello: Option<([u8; 32], Instant)>,
+    /// The end of the handshake, unless the session was taken over, and a digest of its ClientHello's random value.
+    handshake_end: Option<Instant>,
+    hello_digest: u32,
     socket: DatagramSocket,
     /// Counts the sessions that are open.
     gauge: Gauge,
@@ -98,9 +106,10 @@ impl DtlsSession {
         DtlsSession {
             number,
             owner: login.owner,
-            certificate: login.certificate.map(Box::new),
+            certificate: login.certificate,
             is_resumed,
-            hello: client_random.map(|random| (random, Instant::now())),
+            handshake_end: client_random.map(|_| Instant::now()),
+            hello_digest: client_random.map_or(0, |random| digest(&random)),
             socket,
             gauge,
             state: Mutex::new(State {
@@ -126,7 +135,8 @@ impl DtlsSession {
 
     /// Returns true if a ClientHello is a delayed copy of the one that started this session.
     pub(super) fn is_result_of(&self, client_random: &[u8]) -> bool {
-        self.hello.is_some_and(|(random, end)| random == client_random && end.elapsed() < DELAY_MAX)
+        self.handshake_end.is_some_and(|end| end.elapsed() < DELAY_MAX)
+            && self.hello_digest == digest(client_random)
     }
 
     pub(super) fn sequence(&self) -> u64 {
@@ -284,13 +294,33 @@ impl State {
 
     /// Sends the channel's output.
     fn flush(&mut self, socket: &DatagramSocket) {
-        let Some(channel) = &mut self.channel else { return };
-        for datagram in mem::take(&mut channel.output) {
-            if !self.is_displaced
+        self.take_output().iter().for_each(|datagram| socket.send_or_drop(datagram, self.path));
+    }
+
+    /// Returns the part of the channel's output that may be sent to the peer's address.
+    fn take_output(&mut self) -> Vec<Vec<u8>> {
+        let mut output =
+            self.channel.as_mut().map(|channel| mem::take(&mut channel.output)).unwrap_or_default();
+        output.retain(|datagram| {
+            !self.is_displaced
                 && self.probation.as_mut().is_none_or(|probation| probation.spend(datagram.len()))
-            {
-                socket.send_or_drop(&datagram, self.path);
-            }
-        }
+        });
+        output
+    }
+}
+
+#[allow(clippy::cast_possible_truncation, reason = "any 32 bits of a hash will do")]
+fn digest(client_random: &[u8]) -> u32 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(client_random) as u32
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_session_and_its_link_stay_within_their_size_classes() {
+        let sizes = (size_of::<DtlsSession>(), size_of::<crate::protocol::Link>());
+        assert!(sizes.0 <= 432 && sizes.1 <= 32, "{sizes:?}");
     }
 }

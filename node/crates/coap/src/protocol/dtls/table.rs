@@ -5,7 +5,7 @@ use lru::LruCache;
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, HashMap},
-    hash::BuildHasher,
+    hash::{BuildHasher, Hash},
     net::{IpAddr, SocketAddr},
     ops::Bound,
     sync::Arc,
@@ -29,6 +29,9 @@ pub(super) struct Rank {
 }
 
 impl Rank {
+    /// The position before all sessions.
+    pub(super) const FIRST: Rank = Rank { sequence: Reverse(u64::MAX), stamp: 0 };
+
     /// Returns the position before all sessions that have not reached a sequence number.
     pub(super) fn before(sequence: u64) -> Rank {
         Rank { sequence: Reverse(sequence), stamp: u64::MAX }
@@ -40,8 +43,8 @@ pub(super) struct SessionTable {
     by_number: LruCache<u64, Entry>,
     /// A session is missing here while another one has its address.
     by_address: HashMap<SocketAddr, Arc<DtlsSession>>,
-    /// Each session is in both of its scopes.
-    by_rank: BTreeMap<(Scope, Rank), Arc<DtlsSession>>,
+    /// Each session is in both of its scopes, which are hashed.
+    by_rank: BTreeMap<(u64, Rank), Arc<DtlsSession>>,
     /// Keyed by the hash of the identity.
     identities: HashMap<u64, Identity>,
     next_stamp: u64,
@@ -88,9 +91,15 @@ impl SessionTable {
         after: Rank,
         sequence: u64,
     ) -> impl Iterator<Item = (Rank, Arc<DtlsSession>)> {
+        let scope = self.hash(scope);
         let last = Rank::before(sequence.saturating_sub(LEAD_MAX));
         let range = self.by_rank.range((Bound::Excluded((scope, after)), Bound::Included((scope, last))));
         range.map(|((_, rank), session)| (*rank, Arc::clone(session)))
+    }
+
+    /// Returns all sessions after a position.
+    pub(super) fn after(&self, position: Rank) -> impl Iterator<Item = (Rank, Arc<DtlsSession>)> {
+        self.candidates(None, position, 0)
     }
 
     pub(super) fn get(&self, number: u64) -> Option<&Arc<DtlsSession>> {
@@ -148,6 +157,12 @@ impl SessionTable {
         Some(session)
     }
 
+    /// Removes a session and returns true, unless it has left the table or a takeover has replaced it.
+    pub(super) fn remove_same(&mut self, session: &Arc<DtlsSession>) -> bool {
+        self.get(session.number).is_some_and(|known| Arc::ptr_eq(known, session))
+            && self.remove(session.number).is_some()
+    }
+
     fn next_to_evict(&self) -> Option<u64> {
         let share = self.capacity.div_ceil(IDENTITY_SHARE);
         let exceeds_share =
@@ -161,8 +176,8 @@ impl SessionTable {
         self.by_number.peek_lru().map(|(number, _)| *number)
     }
 
-    fn hash(&self, identity: &[u8]) -> u64 {
-        self.identities.hasher().hash_one(identity)
+    fn hash(&self, value: impl Hash) -> u64 {
+        self.identities.hasher().hash_one(value)
     }
 
     fn index(&mut self, session: Arc<DtlsSession>) {
@@ -175,7 +190,7 @@ impl SessionTable {
             previous.displace();
         }
         for scope in [Some(address.ip()), None] {
-            self.by_rank.insert((scope, rank), Arc::clone(&session));
+            self.by_rank.insert((self.hash(scope), rank), Arc::clone(&session));
         }
         self.by_number.put(session.number, Entry { session, address, rank });
     }
@@ -186,7 +201,7 @@ impl SessionTable {
             self.by_address.remove(&address);
         }
         for scope in [Some(address.ip()), None] {
-            self.by_rank.remove(&(scope, rank));
+            self.by_rank.remove(&(self.hash(scope), rank));
         }
         Some(session)
     }

@@ -69,8 +69,7 @@ impl DtlsListener {
             {
                 // The lock makes every revocation either count here or find the session.
                 let mut sessions = self.sessions.lock();
-                let current = self.revocations.load(Ordering::Acquire);
-                if std::mem::replace(&mut revocations, current) == current {
+                if !self.has_revoked_since(&mut revocations) {
                     let origin = Origin {
                         number: stored.number,
                         login,
@@ -91,13 +90,14 @@ impl DtlsListener {
     }
 
     async fn check_login(&self, stored: &StoredSession, peer: SocketAddr) -> Option<Login> {
-        let (counter, why) = match self.stored_login(stored, peer).await {
+        match self.stored_login(stored, peer).await {
             Ok(login) => return Some(login),
-            Err(LoginError::Rejected(why)) => (&self.options.counters.rejected, why),
-            Err(LoginError::Unavailable(why)) => (&self.options.counters.store_failed, why),
-        };
-        counter.inc();
-        tracing::debug!(%peer, why, "a stored DTLS session was not continued");
+            Err(LoginError::Rejected(why)) => {
+                self.options.counters.rejected.inc();
+                tracing::debug!(%peer, why, "a stored DTLS session was not continued");
+            }
+            Err(LoginError::Unavailable(why)) => self.report_store_error(&why),
+        }
         None
     }
 

@@ -4,7 +4,9 @@ use super::{DtlsSession, Received, State};
 use crate::protocol::{
     DatagramPath,
     dtls::{
+        channel::Channel,
         lease::{Change, Outcome, Progress},
+        retirement::{CloseNotify, Retired, Retirement},
         store::{self, SessionStore},
     },
 };
@@ -26,17 +28,6 @@ pub(in crate::protocol::dtls) struct HeldRecord {
     pub(in crate::protocol::dtls) record: Bytes,
     pub(in crate::protocol::dtls) source: DatagramPath,
     _bytes: OwnedSemaphorePermit,
-}
-
-/// Why a session leaves the memory of its edge.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(in crate::protocol::dtls) enum Retirement {
-    /// It has ended.
-    Ended,
-    /// Another session needs its place.
-    Evicted,
-    /// The edge is stopping.
-    Stopped,
 }
 
 impl State {
@@ -159,29 +150,43 @@ impl DtlsSession {
         mem::replace(&mut self.state.lock().is_pinging, is_pinging)
     }
 
+    /// Returns true if another edge could continue the session even without its release.
+    pub(in crate::protocol::dtls) fn outlives_edge(&self) -> bool {
+        let state = self.state.lock();
+        state.lease.is_confirmed() && !state.has_observer && state.channel.is_some()
+    }
+
     /// Closes the session at this edge, and returns the change that keeps it for the next holder or else deletes it.
     pub(in crate::protocol::dtls) fn retire(
         &self,
         why: Retirement,
         store: Option<&SessionStore>,
-    ) -> Option<v1::DtlsChange> {
+    ) -> Option<Retired> {
         let mut state = self.state.lock();
         // Only a close_notify makes an observer register again.
         let is_kept = !state.has_observer
             && (why == Retirement::Stopped || why == Retirement::Evicted && !state.lease.is_superseded);
+        // If the release is the first write, it must leave a sequence number for the close_notify that follows its failure.
+        let may_be_lost = !state.lease.is_confirmed();
         if let Some(store) = store.filter(|_| is_kept)
             && let Some(progress) = state.progress(clock::now_ms())
-            && let Some(change) = state.lease.release(progress)
+            && let Some(change) = state
+                .lease
+                .release(Progress { next_sent: progress.next_sent + u64::from(may_be_lost), ..progress })
         {
             let change = self.describe(&state, change, store);
+            let close_notify = may_be_lost.then(|| {
+                state.channel.iter_mut().for_each(Channel::shut_down);
+                CloseNotify { datagrams: state.take_output(), socket: self.socket.clone(), path: state.path }
+            });
             self.drop_keys(&mut state);
-            return Some(change);
+            return Some(Retired { why, change, close_notify });
         }
         let removal =
             state.lease.removal().zip(store).map(|(change, store)| self.describe(&state, change, store));
         drop(state);
         self.close();
-        removal
+        removal.map(|change| Retired { why, change, close_notify: None })
     }
 
     fn describe(&self, state: &State, change: Change, store: &SessionStore) -> v1::DtlsChange {
