@@ -11,7 +11,7 @@ import time
 from contextlib import contextmanager
 from pathlib import Path
 
-from . import image, steps
+from . import image, previous_release, steps
 from .cluster import RUN, TOOLS, Cluster
 from .load import Load
 
@@ -21,9 +21,11 @@ NEW_NETWORK = 0x40000000
 
 
 def main(programs, *names):
-    if unknown := set(names) - {*steps.EACH_TIME, *steps.BY_NAME}:
-        sys.exit(f"unknown step: {', '.join(unknown)}; expected one of {', '.join(steps.EACH_TIME + steps.BY_NAME)}")
-    chosen = [getattr(steps, name.replace("-", "_")) for name in names or steps.EACH_TIME]
+    is_upgrade = names == ("previous-release",)
+    if is_upgrade:
+        previous_release.check_prerequisites()
+    elif unknown := set(names) - {*steps.EACH_TIME, *steps.BY_NAME}:
+        sys.exit(f"unknown step: {', '.join(unknown)}; expected previous-release alone, or some of {', '.join(steps.EACH_TIME + steps.BY_NAME)}")
     began = time.monotonic()
 
     @contextmanager
@@ -38,11 +40,18 @@ def main(programs, *names):
     load = None
     with phase("images"):
         make_images(Path(programs))
+        if is_upgrade:
+            previous_release.make_images(RUN / "images")
     with phase("Kubernetes"):
         subprocess.run(["mount", "-t", "tmpfs", "run", "/run"], check=True)
         with open(RUN / "up.log", "w") as log:
             subprocess.run([HERE / "up", "3"], check=True, stdout=log, stderr=subprocess.STDOUT)
-    cluster = Cluster()
+    if is_upgrade:
+        cluster = previous_release.PreviousRelease()
+        chosen = previous_release.Fleet(cluster, Path(programs)).steps()
+    else:
+        cluster = Cluster()
+        chosen = [getattr(steps, name.replace("-", "_")) for name in names or steps.EACH_TIME]
     with phase("helm install"):
         cluster.install()
     with phase("helm test"):

@@ -15,6 +15,8 @@ WITHIN_S = 180
 
 
 class Cluster:
+    chart, values = CHART, VALUES
+
     def __init__(self):
         self.kubectl("create", "namespace", "scl")
         self.kubectl("label", "namespace", "scl", "pod-security.kubernetes.io/enforce=restricted")
@@ -37,8 +39,8 @@ class Cluster:
 
     def install(self, verb="install", *options):
         """Runs `helm install` or `helm upgrade`, and waits until all pods are ready."""
-        files = [f"--values={file}" for file in VALUES]
-        self.helm(verb, "banyan", str(CHART), *files, *options)
+        files = [f"--values={file}" for file in self.values]
+        self.helm(verb, "banyan", str(self.chart), *files, *options)
         self.roll_out(*(option for option in options if option.startswith("--namespace=")))
 
     def roll_out(self, *options):
@@ -58,16 +60,16 @@ class Cluster:
     def secret(self, name, key):
         return b64decode(self.get("secret", f"banyan-{name}")["data"][key]).decode()
 
-    def address(self):
-        """Returns the edges' external address."""
-        return self.get("service", "banyan-edge")["status"]["loadBalancer"]["ingress"][0]["ip"]
+    def address(self, service="edge"):
+        """Returns an external address of the edges."""
+        return self.get("service", f"banyan-{service}")["status"]["loadBalancer"]["ingress"][0]["ip"]
 
     def machine(self, pod):
         return self.get("pod", pod)["spec"]["nodeName"]
 
-    def until(self, what, is_so):
-        end = time.monotonic() + WITHIN_S
+    def until(self, what, is_so, within_s=WITHIN_S):
+        end = time.monotonic() + within_s
         while not is_so():
             if time.monotonic() > end:
-                raise TimeoutError(f"timed out after {WITHIN_S} s waiting until {what}")
+                raise TimeoutError(f"timed out after {within_s} s waiting until {what}")
             time.sleep(0.2)

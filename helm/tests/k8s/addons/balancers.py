@@ -1,7 +1,7 @@
 """Assigns an external address to each Service of type LoadBalancer.
 
 A health check asks each machine every second whether it has pods of the Service. Two failures remove the machine, and two successes add
-it back. Established connections are not moved.
+it back. Established TCP connections are not moved, but UDP flows are distributed again whenever the machines change.
 """
 
 from concurrent.futures import ThreadPoolExecutor
@@ -38,7 +38,7 @@ def balancers():
             ip = next(ip for ip in (f"10.203.0.{last}" for last in range(1, 250)) if ip not in taken)
             service["status"]["loadBalancer"] = {"ingress": [{"ip": ip}]}
             patch(f"{CORE}/namespaces/{about['namespace']}/services/{about['name']}/status", {"status": service["status"]})
-    lines = []
+    lines, sent, received = [], [], []
     with ThreadPoolExecutor(16) as threads:
         for service in balanced:
             ip, port = service["status"]["loadBalancer"]["ingress"][0]["ip"], service["spec"].get("healthCheckNodePort")
@@ -53,8 +53,15 @@ def balancers():
             for one in service["spec"]["ports"] if good else []:
                 protocol = one["protocol"].lower()
                 lines.append(f"ip daddr {ip} {protocol} dport {one['port']} dnat to {by} mod {len(good)} map {{ {to} }} : {one['nodePort']}")
+                if protocol == "udp":
+                    # Connection tracking knows no flow of another zone.
+                    zone = sum(1 << int(machine[1:]) for machine in names if states[ip, machine][0])
+                    sent.append(f"ip daddr {ip} udp dport {one['port']} ct zone set {zone}")
+                    received.append(f"udp sport {one['nodePort']} ct zone set {zone}")
     table = "\n".join(["table ip balancers", "delete table ip balancers", "table ip balancers {",
-                       "chain output {\ntype nat hook output priority -100", *lines, "}", "}"])
+                       "chain output {\ntype nat hook output priority -100", *lines, "}",
+                       "chain sent {\ntype filter hook output priority raw", *sent, "}",
+                       "chain received {\ntype filter hook prerouting priority raw", *received, "}", "}"])
     if applied != [table]:
         on("out", "nft", "-f", "-", text=table + "\n")
         applied[:] = [table]
