@@ -118,7 +118,8 @@ fn the_previous_release_reads_and_extends_large_leaves_after_a_rollback() {
     /// 100 blocks, which is six times what a leaf of that release holds.
     const VALUES: u64 = 6_400;
     let Some(previous) = binaries::released("0.4.0") else { return };
-    beside(Duration::from_secs(240), || async {
+    // The 64 writers saturate the machine, and tolerate no 503 from a node that has just restarted.
+    alone(Duration::from_secs(240), || async {
         let config = Config { features_after_ms: Some(0), ..Config::single() };
         let mut cluster = Cluster::start(&previous, config).await;
         let meter = Fleet { devices: 1, address: cluster.edges().remove(0), protocol: Protocol::Http };
